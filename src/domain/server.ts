@@ -2,6 +2,7 @@ import type { Located } from './cluster/topology.js';
 import { PgcmError } from './errors.js';
 import type { Milliseconds } from './time.js';
 import type { ReplacePermit } from './permits/member-data.js';
+import type { WalTail } from './replication/entitlement.js';
 import type { ServerProcess } from './checks/server-access.js';
 
 /** A running PostgreSQL server on another host, from which this member copies data or streams WAL. */
@@ -111,6 +112,12 @@ export interface Fitness extends ProgramState {
   readonly needsRestart?: boolean;
   /** Something that an administrator should correct. */
   readonly advice?: string | undefined;
+}
+
+export interface NewTimeline {
+  /** How far the new primary has flushed WAL. */
+  readonly position: bigint;
+  readonly tail?: WalTail | undefined;
 }
 
 /** A promotion has ended before WAL that the member must have. So the member may lack acknowledged commits now. */
@@ -261,7 +268,6 @@ export interface Server {
    * accepts a new connection. The standby itself need not accept connections.
    * @param shutdown how long to wait for the old primary to shut down, so that its last WAL arrives first
    * @param lowersLimits restarts the standby first, so that it no longer has the higher limits of the old primary
-   * @returns how far the new primary has flushed WAL
    * @throws LostWal if the new timeline begins before the end of the WAL that the standby had received
    */
   promote(
@@ -269,7 +275,7 @@ export interface Server {
     signal: AbortSignal,
     shutdown?: Milliseconds,
     lowersLimits?: boolean,
-  ): Promise<bigint>;
+  ): Promise<NewTimeline>;
 
   /**
    * Stops PostgreSQL. Returns when no process uses the data any more. The mode `fast` first writes a checkpoint, which

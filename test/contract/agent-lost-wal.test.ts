@@ -17,6 +17,21 @@ describe('a primary under Pacemaker that returns with less WAL than it had', () 
 
   const patiently = { limit: 90_000, every: 200 };
 
+  it('is promoted at once if the standby has only half a record more', async () => {
+    const record = `SELECT pg_logical_emit_message(false, 'test', repeat('x', 100000))`;
+    // The WAL writer flushes only whole pages, and a reload wakes it.
+    await eventually(async () => {
+      await pg01.ask(`${record}, pg_reload_conf()`);
+      return (await pg02.ask('SELECT pg_last_wal_receive_lsn() > pg_last_wal_replay_lsn()')) === true;
+    }, patiently);
+    pg01.killPostmaster();
+    await pg01.becomes(OCF.notRunning);
+    await pg01.ok('start');
+    await pg01.sends('score', '80');
+    await pg01.ok('promote');
+    await cluster.native.isComplete();
+  });
+
   it('gets no score, and refuses a promotion, while the standby has more', async () => {
     await commitOnBadSector(pg01, pg01, 'first');
     pg01.killPostmaster();

@@ -5,9 +5,6 @@ import { AgentCluster } from './agent-cluster.js';
 import { OCF, type AgentMember } from './agent-member.js';
 import { Writer } from './native-writer.js';
 
-const IS_REPLAYED = `SELECT wait_event IN ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval')
-  FROM pg_stat_activity WHERE backend_type = 'startup'`;
-
 /**
  * The tests play the part of Pacemaker: they call pgcm's resource agent directly. pgcm gives each member a promotion
  * score, and Pacemaker would promote the member with the highest score.
@@ -51,22 +48,14 @@ describe('how Pacemaker replaces a primary', () => {
     await writer.lostNothing(pg02);
   });
 
-  it('after kill -9 of the primary, the standby gets the higher score at once', async (t) => {
-    // After a commit, both members usually have the same WAL.
-    await pg02.ask("INSERT INTO t VALUES ('last')");
+  it('after kill -9 of the primary, the standby gets the higher score at once', async () => {
     pg02.killPostmaster();
     await pg02.sends('score', '-INFINITY');
     await pg01.sends('score', '90');
     await pg02.becomes(OCF.notRunning);
     // Pacemaker would now promote pg01. The test simulates a slow Pacemaker: pg02 restarts before pg01 is promoted.
     await pg02.ok('demote');
-    await pg02.sends('state', 'wal receiver not streaming');
-    // The WAL writer flushes whole pages, so pg01 may have received half a record. pg02 then yields to the longer WAL.
-    await pg02.gives(IS_REPLAYED, 'true');
-    const end = String(await pg02.ask('SELECT pg_last_wal_replay_lsn()'));
-    const hasLess = (await pg01.ask(`SELECT pg_last_wal_receive_lsn() > '${end}'`)) === true;
-    t.diagnostic(`pg02 has less WAL than pg01: ${hasLess}`);
-    await pg02.sends('score', hasLess ? '-INFINITY' : '80');
+    await pg02.sends('score', '80');
     assert.equal(pg01.sent('score'), '90');
     await pg01.ok('promote');
     assert.deepEqual(await primary(), ['pg01', 4]);

@@ -153,3 +153,21 @@ describe('a member that returns with less WAL than it had', () => {
     assert.ok(!pg02.log.some(({ msg = '' }) => msg.includes('may have lost WAL')));
   });
 });
+
+describe('a synchronous standby that returns with less WAL than the third member, while the primary stays away', () => {
+  it('fetches that WAL, and both form a protected cluster with all commits', async (t) => {
+    const cluster = await NativeCluster.start(3);
+    t.after(() => cluster.remove());
+    const [primary, record] = [await cluster.primary(), await cluster.record()];
+    const standbys = cluster.others(primary);
+    const sync = standbys.find(({ name }) => record?.entitled.has(name)) ?? assert.fail();
+    await commitOnBadSector(primary, sync, 't');
+    for (const member of standbys) await eventually(async () => (await rowsOn(member, 't')) === ROWS);
+    await Promise.all(cluster.members.map((member) => member.stop('SIGKILL')));
+    await Promise.all(cluster.members.map((member) => member.crash()));
+    for (const member of standbys) member.start();
+    assert.equal(await cluster.primary(primary), sync);
+    assert.equal(await rowsOn(sync, 't'), ROWS);
+    await eventually(async () => (await cluster.record())?.entitled.size === 2, { limit: 60_000 });
+  });
+});

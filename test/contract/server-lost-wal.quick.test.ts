@@ -76,6 +76,39 @@ describe("what a member's files say about its WAL", () => {
     assert.deepEqual(await missing(), [0, true]);
   });
 
+  it('shows how far a standby will get, and offers no WAL with damage', async () => {
+    const { old, next } = await members.startPair();
+    const wal = ownWal(next.options);
+    await next.catchesUpWith(old);
+    const timeline = await wal.timeline(never);
+    await next.ask('SELECT pg_wal_replay_pause()');
+    const sector = await nextSector(old);
+    await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
+    await old.end();
+    const received = await positionOn(next, 'pg_last_wal_receive_lsn');
+    const replayed = await positionOn(next, 'pg_last_wal_replay_lsn');
+    assert.ok(replayed < received);
+    const figures = () =>
+      Promise.all([
+        wal.endOf(timeline, replayed, never),
+        wal.endOf(timeline, undefined, never),
+        wal.offer(timeline, received, never),
+      ]);
+    assert.deepEqual(await figures(), [received, received, received]);
+    assert.equal(await wal.offer(timeline + 1, received, never), 0n);
+
+    spoil(next.options.dataDirectory, sector);
+    const [end, fromCheckpoint, offer] = await figures();
+    assert.ok(end < received - 10_000n);
+    assert.deepEqual([fromCheckpoint, offer], [end, 0n]);
+    const hasRecordUpTo = (position: bigint) =>
+      ownWal(old.options).hasRecordIn(
+        { first: timeline, last: timeline, fork: end, received: position },
+        never,
+      );
+    assert.deepEqual([await hasRecordUpTo(end + 16n), await hasRecordUpTo(received)], [false, true]);
+  });
+
   it('doubts earlier data that was written without a promotion, but not a snapshot of the primary', async () => {
     const { old, next } = await members.startPair();
     await next.catchesUpWith(old);

@@ -132,7 +132,7 @@ describe('promoting the local PostgreSQL', () => {
   });
 
   it('a promotion switches to the given timeline, and blocks all commits until synchronous_standby_names is cleared', async () => {
-    const position = await one.server.promote(7, never);
+    const { position } = await one.server.promote(7, never);
     const flushed = `SELECT pg_current_wal_flush_lsn() >= '${formatPosition(position)}'`;
     assert.equal(await one.member.ask(flushed), true);
     assert.match(String(await one.member.ask('SELECT pg_walfile_name(pg_current_wal_lsn())')), /^00000007/);
@@ -156,7 +156,7 @@ describe('promoting the local PostgreSQL', () => {
 
   it('a promotion can be retried with the same timeline, but not with a different one', async () => {
     const first = await one.server.promote(4, never);
-    assert.ok((await one.server.promote(4, never)) >= first);
+    assert.ok((await one.server.promote(4, never)).position >= first.position);
     await assert.rejects(one.server.promote(5, never), (e) => hasCode(e, 'conflict'));
   });
 
@@ -165,7 +165,7 @@ describe('promoting the local PostgreSQL', () => {
     writeFileSync(history, '1\t0/1000000\tanother promotion\n');
     await assert.rejects(one.server.promote(3, never), (e) => hasCode(e, 'conflict'));
     assert.equal(await one.member.ask('SELECT pg_is_in_recovery()'), true);
-    assert.equal((await one.server.promote(4, never)) > 0n, true);
+    assert.equal((await one.server.promote(4, never)).position > 0n, true);
   });
 
   it('a standby follows the new primary without a restart, even if some timeline numbers were skipped', async () => {
@@ -278,7 +278,7 @@ describe('promoting the local PostgreSQL', () => {
       await two.member.ask(`SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'`),
     );
     process.kill(startup, 'SIGSTOP');
-    let promotion: Promise<bigint>;
+    let promotion: Promise<unknown>;
     try {
       await one.server.stop('immediate', never);
       await eventually(

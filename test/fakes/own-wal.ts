@@ -15,6 +15,8 @@ const answer = <T>(value: T | Error): Promise<T> =>
 export class FakeOwnWal implements MemberWal {
   newest: number | Error = 2;
   end: bigint | Error = 0n;
+  offered: bigint | Error = 0n;
+  hasRecordInTail = false;
   flushed: bigint | Error | undefined;
   missing: LostCommits | Error = commits(0);
   /** The timeline of each count. */
@@ -28,6 +30,8 @@ export class FakeOwnWal implements MemberWal {
   hasRestoreCommand = () => answer(this.restoreCommand);
   timeline = () => answer(this.newest);
   endOf = () => answer(this.end);
+  offer = () => answer(this.offered);
+  hasRecordIn = () => answer(this.hasRecordInTail);
   flushedOn = () => answer(this.flushed);
   commitsMissingOn = (_primary: Upstream, timeline: number) => {
     this.counted.push(timeline);

@@ -15,17 +15,27 @@ for (const [members, timelines] of [
   });
 
 describe('if one rule for such a disk is missing, the model finds a problem', () => {
-  const leads: Record<ForgettingRule, RegExp> = {
+  const leads: Record<Exclude<ForgettingRule, 'fetch' | 'donor'>, RegExp> = {
     compare: /although nobody was late$/,
     wait: /although nobody was late$/,
     limit: /stuck$/,
     'catch-up': /although nobody was late$/,
     note: /is destroyed$/,
     proof: /needs an administrator$/,
+    tail: /half a record.*is destroyed$/s,
   };
   for (const [rule, expected] of Object.entries(leads) as [ForgettingRule, RegExp][])
     test(`${rule}: ${forgettingRules[rule]}`, () =>
       assert.match(told(exploreForgetting(2, [rule]).finding), expected));
+
+  test(`fetch: ${forgettingRules.fetch}`, () =>
+    assert.match(told(exploreForgetting(3, ['fetch'], 2).finding), /has more WAL than the primary$/));
+
+  test(`donor: ${forgettingRules.donor}`, () =>
+    assert.match(
+      told(exploreForgetting(3, ['donor'], 2, 2).finding),
+      /B entitles C.*lacks an acknowledged commit/s,
+    ));
 
   test('a protocol that trusts flushed WAL loses commits', () =>
     assert.match(

@@ -29,7 +29,7 @@ export const plants: ReadonlyMap<string, Plant> = new Map([
   plant(
     'restart-trusted',
     'forgetful-disk',
-    edit('member/observe/observer', '!this.proof.isProven', 'false'),
+    edit('member/observe/wal/wal-watch', '!this.proof.isProven', 'false'),
   ),
   // The record does not say that the new primary may have lost WAL.
   plant('doubt-not-noted', 'late-proof', edit('member/act/promotion', 'unproven && { unproven }', '{}')),

@@ -13,9 +13,10 @@ import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import { timelineInDoubt, unprovenAfter, describeKept } from '../../src/domain/replication/lost-wal.js';
 import type { Coordination } from '../../src/domain/cluster/coordination.js';
 import { postgresWorks } from '../../src/operations/upkeep/turns.js';
-import { commits } from '../fakes/own-wal.js';
+import { commits, walParts } from '../fakes/own-wal.js';
 import { keptCommitsFile } from '../../src/operations/recovery/own-wal.js';
 import { forkOf } from '../../src/domain/replication/ancestry.js';
+import type { Upstream } from '../../src/domain/server.js';
 
 const record: Entitlement = {
   ...{ system: '7', counter: 5, primary: 'pg01', timeline: 9, claim: undefined, highest: 9 },
@@ -87,6 +88,33 @@ describe("the permit to replace a member's data", () => {
     it(`${name}: ${expected}`, () => {
       const usual = { member: 'pg02', source: 'pg01', record, data: read(8), order: undefined };
       const permit = mayReplaceData({ ...usual, ...change });
+      assert.equal(typeof permit === 'string' ? 'no' : permit.ground, expected);
+    });
+});
+
+describe('after a promotion that has left received WAL behind', () => {
+  const withTail = { ...record, tails: [{ first: 7, last: 8, fork: 0x100n, received: 0x1_0000_2000n }] };
+  const usual = { member: 'pg02', source: 'pg01', record: withTail, order: undefined };
+
+  it('the record keeps both positions', () => {
+    assert.deepEqual(entitlement.parse(Buffer.from(entitlement.stored(withTail)), 'key'), withTail);
+  });
+
+  it('no data is replaced without a look at that WAL', () => {
+    const data = { kind: 'read', timeline: 7, hasDiverged: true, missing: undefined } as const;
+    assert.equal(mayReplaceData({ ...usual, data }), 'pg01 may have lost some of its commits');
+  });
+
+  for (const [what, hasRecordInTail, count, expected] of [
+    ['half a record there, and commits after it', false, 3, 'never-acknowledged'],
+    ['a complete record there, and commits', true, 3, 'no'],
+    ['a complete record there, but no commit', true, 0, 'exists-elsewhere'],
+  ] as const)
+    it(`a member with ${what}: ${expected}`, async () => {
+      const parts = walParts();
+      Object.assign(parts.wal, { newest: 7, hasRecordInTail, missing: commits(count) });
+      const data = await parts.commits.examine(withTail, {} as Upstream, true, new AbortController().signal);
+      const permit = mayReplaceData({ ...usual, data });
       assert.equal(typeof permit === 'string' ? 'no' : permit.ground, expected);
     });
 });

@@ -177,7 +177,7 @@ describe('the loop that runs PostgreSQL', () => {
       promote: async (timeline) => {
         await promoting;
         await does(`promote ${timeline}`);
-        return 0x200n;
+        return { position: 0x200n };
       },
     };
   }

@@ -109,7 +109,7 @@ function member(options: object = {}) {
       step(`copy ${name}${discards === true ? ' in place' : ''}`),
     promote: (timeline: number, _signal: AbortSignal, wait?: number, lowers?: boolean) =>
       step(`promote ${timeline}${wait ? ` within ${wait}` : ''}${lowers ? ' with lower limits' : ''}`).then(
-        () => 0x200n,
+        () => ({ position: 0x200n }),
       ),
     // The archive hangs, and ignores the abort.
     fetchWal: (_primary: Upstream, signal: AbortSignal) => {

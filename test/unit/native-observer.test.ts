@@ -657,7 +657,7 @@ describe('a member whose disk may have lost WAL', () => {
     }
   });
 
-  it('reports only an end of its WAL that is final', async () => {
+  it('reports the end of its WAL from its files, and corrects that after the replay', async () => {
     const host = await restarted('pg02');
     const end = async (): Promise<bigint | undefined> => (await host.look()).walEnd;
     const settled = (): Promise<bigint | undefined> => after(host).then(end);
@@ -665,18 +665,136 @@ describe('a member whose disk may have lost WAL', () => {
     assert.equal(await settled(), undefined);
     says(host, 'pg01');
     assert.deepEqual([await end(), await end()], [undefined, 0x200n]);
-    host.role = at(0x200n, { readsOwnWal: true });
-    assert.equal(await end(), undefined);
+    [host.role, host.files.end] = [at(0x80n, { readsOwnWal: true }), 0x300n];
+    assert.deepEqual([await end(), await settled()], [undefined, 0x300n]);
+    host.role = at(0x280n);
+    assert.equal(await end(), 0x280n);
     host.role = at(0x80n);
     assert.equal(await end(), 0n);
-    [host.role, host.files.end] = [starting, 0x180n];
-    assert.equal(await settled(), undefined);
-    host.recovery = 'waits';
+    [host.run, host.role, host.files.end] = ['third', starting, 0x188n];
+    assert.equal(await settled(), 0x188n);
+    [host.recovery, host.files.end] = ['waits', 0x180n];
     assert.equal(await settled(), 0x180n);
     // The WAL of a promotion that has failed does not count.
     host.writes({ ...record, highest: 4 });
     [host.role, host.files.end] = [at(0x400n), 0x190n];
     assert.deepEqual([await end(), await settled()], [undefined, 0x190n]);
+  });
+
+  it('does not count half a record', async () => {
+    const host = await restarted('pg02');
+    says(host, 'pg01');
+    [host.role, host.files.end] = [at(0x218n, { replayed: 0x100n }), 0x200n];
+    await after(host);
+    assert.equal((await host.look()).walEnd, 0x200n);
+  });
+
+  it('leaves the role to a member with the same WAL until its own replay has ended', async () => {
+    const host = await restarted('pg02');
+    says(host, 'pg01', { walEnd: 0x200n });
+    [host.role, host.files.end] = [at(0x180n, { readsOwnWal: true }), 0x200n];
+    assert.equal(await after(host), 'restarted');
+    host.role = at(0x200n);
+    assert.equal(await after(host), 'lost');
+  });
+
+  describe('beside a member that cannot take over', () => {
+    const third = listed('pg03', 1);
+
+    function hears(host: Host, reports: Record<string, Partial<MemberReport>>): void {
+      host.tells({
+        members: [...(host.shared.coordination?.members.slice(0, 2) ?? []), third],
+        reports: Object.entries(reports).map(([name, more]) => ({
+          ...blank,
+          name,
+          state: 'standby',
+          ...more,
+        })),
+      });
+    }
+
+    it('fetches its longer WAL while it waits for the absent primary', async () => {
+      const host = await restarted('pg02');
+      host.host = 'refuses';
+      host.postgres.close();
+      hears(host, { pg03: { walOffer: 0x300n } });
+      assert.equal(await after(host, 20_000), 'fetch');
+      assert.equal((await host.look()).donor, 'pg03');
+      host.observer.stream.follows = host.shared.upstream('pg03');
+      const stream = { receives: true, received: 3, sender: { host: third.address, port: third.port } };
+      host.role = at(0x280n, stream);
+      assert.equal(await after(host, 20_000), 'restarted');
+      assert.equal((await host.look()).streams, false);
+      host.role = at(0x300n, stream);
+      assert.equal(await host.decides(), 'lost');
+      host.host = 'answers';
+      host.reports({});
+      assert.equal(await host.decides(), 'elsewhere');
+    });
+
+    for (const [what, member, reports, expected] of [
+      ['with no more WAL', 'pg02', { pg01: { walEnd: 0x180n }, pg03: { walOffer: 0x200n } }, 'lost'],
+      ['that is gone', 'pg02', { pg01: { walEnd: 0x180n } }, 'lost'],
+      ['without data', 'pg02', { pg01: { walEnd: 0x180n }, pg03: { state: 'unfinished' } }, 'lost'],
+      [
+        'of another build',
+        'pg02',
+        { pg01: { walEnd: 0x180n }, pg02: { build: 'b' }, pg03: { build: 'a' } },
+        'lost',
+      ],
+      ['that is still reading', 'pg02', { pg01: { walEnd: 0x180n }, pg03: {} }, 'restarted'],
+      ['that is still reading', 'pg01', { pg02: { walEnd: 0x180n }, pg03: {} }, 'lost'],
+      ['with more WAL', 'pg01', { pg02: { walEnd: 0x180n }, pg03: { walOffer: 0x300n } }, 'fetch'],
+      [
+        'and a better candidate',
+        'pg01',
+        { pg02: { walEnd: 0x280n }, pg03: { walOffer: 0x300n } },
+        'restarted',
+      ],
+      ['although it is entitled', 'pg01', { pg02: { walEnd: 0n, walOffer: 0x300n } }, 'fetch'],
+    ] as const)
+      // oxfmt-ignore
+      it(`${member}, beside one ${what}: ${expected}`, async () => {
+        const host = await restarted(member);
+        hears(host, reports);
+        assert.equal(await after(host), expected);
+      });
+
+    for (const [what, report, limit] of [
+      ['an offer', {}, 10_000],
+      ['WAL that does not arrive', { walOffer: 0x300n }, 30_000],
+    ] as const)
+      it(`waits ${limit / 1_000} s for ${what}`, async () => {
+        const host = await restarted('pg02');
+        host.observer.stream.follows = third;
+        hears(host, { pg01: { walEnd: 0x180n }, pg03: report });
+        assert.deepEqual([await after(host, limit - 500), await after(host)], ['restarted', 'lost']);
+      });
+
+    it('fetches nothing after pgcm adopt, or if it has kept its WAL', async () => {
+      const [adopted, proven] = [await restarted('pg01'), await restarted('pg02')];
+      adopted.writes({ ...record, adopted: 3, entitled: new Map([['pg01', 0x100n]]) });
+      proven.run = 'first';
+      for (const host of [adopted, proven]) {
+        hears(host, { pg01: {}, pg03: { walOffer: 0x300n } });
+        assert.equal(await after(host), 'lost');
+      }
+    });
+
+    it('that member offers its WAL when a candidate compares, unless it keeps commits', async () => {
+      for (const [note, expected] of [
+        [undefined, 0x200n],
+        [{ ...commits(3), isGivenUp: false }, 0n],
+      ] as const) {
+        const host = await restarted('pg03');
+        const offer = async () => after(host).then(async () => (await host.look()).walOffer);
+        [host.files.offered, host.files.note] = [0x200n, note];
+        hears(host, { pg01: {} });
+        assert.equal(await offer(), undefined);
+        hears(host, { pg01: { walEnd: 0x180n } });
+        assert.equal(await offer(), expected);
+      }
+    });
   });
 
   it('is in doubt until it has all that the primary had flushed', async () => {

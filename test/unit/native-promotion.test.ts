@@ -53,7 +53,7 @@ describe('the promotion of a member', () => {
         promote: async (timeline) => {
           did.push(`promote ${timeline}`);
           await onPromote();
-          return 0x200n;
+          return { position: 0x200n };
         },
         stop: async (mode, signal) => {
           signal.throwIfAborted();
@@ -95,6 +95,17 @@ describe('the promotion of a member', () => {
       await promote();
       assert.deepEqual(store.record.unproven, expected);
     });
+
+  it('notes the received WAL that the promotion has left behind', async () => {
+    const tail = { fork: 0x180n, received: 0x1a0n };
+    const server = { ...options.server, promote: () => Promise.resolve({ position: 0x200n, tail }) };
+    options = { ...options, server };
+    await promote();
+    assert.deepEqual(
+      [store.record.tails, store.record.unproven],
+      [[{ first: 3, last: 4, ...tail }], undefined],
+    );
+  });
 
   it('a primary that has returned while the member waited for etcd keeps its role', async () => {
     options = { ...options, hasReturned: () => true };

@@ -56,7 +56,7 @@ class Member {
     postgres.names = barrierAround([]);
     this.shared = { record: store.reading, trusted: store.record, report: () => undefined };
     const server = {
-      promote: (timeline: number) => this.#act(`promote ${timeline}`).then(() => 9n),
+      promote: (timeline: number) => this.#act(`promote ${timeline}`).then(() => ({ position: 9n })),
       stop: async (mode: string, signal: AbortSignal) => {
         if (this.hangs.has(mode)) await delay(60_000, undefined, { signal });
         await this.#act(`stop ${mode}`);
@@ -123,6 +123,18 @@ beforeEach(() => void (member = new Member()));
 afterEach(() => {
   member.ending.abort();
   return member.running;
+});
+
+it('a standby with a backlog leaves the role to a restarted primary, until it has replayed its WAL', () => {
+  const scoresAfter = (change: Partial<View>): readonly string[] => {
+    member.decide(change);
+    member.report();
+    return member.did.splice(0);
+  };
+  assert.deepEqual(scoresAfter({ primary: 'works', isPromotable: true, hasBacklog: true }), []);
+  assert.deepEqual(scoresAfter({ primary: 'lost' }), ['score -INFINITY']);
+  assert.deepEqual(scoresAfter({}), []);
+  assert.deepEqual(scoresAfter({ hasBacklog: false }), ['score 100']);
 });
 
 describe('a promotion that Pacemaker orders', () => {

@@ -9,6 +9,7 @@ import type {
   CopyProgress,
   Duty,
   Fitness,
+  NewTimeline,
   Recovery,
   Server,
   ServerState,
@@ -350,9 +351,9 @@ export class PostgresServer implements Server {
     signal: AbortSignal,
     shutdown?: Milliseconds,
     lowersLimits?: boolean,
-  ): Promise<bigint> {
+  ): Promise<NewTimeline> {
     const began = monotonic();
-    const position = await this.archive.during(() =>
+    const begun = await this.archive.during(() =>
       promote(this.#options, { timeline, shutdown, lowersLimits }, this.#log, signal, this.#spare.take()),
     );
     // The first commits still wait for the disk, but for fewer flushes than the promotion has.
@@ -360,7 +361,7 @@ export class PostgresServer implements Server {
     this.#finishing.abort();
     this.#finishing = new AbortController();
     void this.#finish(shutdown !== undefined, this.#finishing.signal);
-    return position;
+    return begun;
   }
 
   async #finish(wasHandedOver: boolean, signal: AbortSignal): Promise<void> {

@@ -63,10 +63,12 @@ export interface MemberReport {
   /** This standby's WAL position when it last lost contact with the primary, or 0 if unknown. */
   readonly position: bigint;
   /**
-   * Set on an entitled member that misses the primary, once it has read all its WAL: where that ends on the timeline
+   * Set on an entitled member that misses the primary: where its last complete record ends on the timeline
    * `record`. It is 0 if the member cannot take over. Absent in the reports of earlier releases.
    */
   readonly walEnd?: bigint | undefined;
+  /** Set on a member that cannot take over, once another reports `walEnd`: how far it can send WAL of that timeline. */
+  readonly walOffer?: bigint | undefined;
   /** Describes the commits that the primary lacks, and for which this member keeps its data. */
   readonly keptCommits?: string | undefined;
   /** Why this member makes no further attempt to copy the primary, and what to do. */

@@ -17,6 +17,8 @@ export type DataEvidence =
       readonly kind: 'read';
       readonly timeline: number;
       readonly hasDiverged: boolean;
+      /** See `timelineInDoubt`. */
+      readonly isTailChecked?: boolean;
       /** The commits that the primary lacks, if they were counted. */
       readonly missing: LostCommits | undefined;
     };
@@ -51,7 +53,7 @@ export function mayReplaceData(evidence: ReplaceEvidence): ReplacePermit | strin
   if (order !== undefined) return grant('replace-data', 'given-up', 'an administrator has ordered a rebuild');
   if (data.kind === 'none') return grant('replace-data', 'exists-elsewhere', 'it was not usable');
   if (data.kind === 'unreadable') return `pgcm cannot tell which commits it has: ${data.why}`;
-  if (timelineInDoubt(record, data.timeline, data.hasDiverged) === undefined) {
+  if (timelineInDoubt(record, data.timeline, data.hasDiverged, data.isTailChecked) === undefined) {
     if (data.timeline <= Math.max(restoredAfter, record.adopted ?? 0))
       return grant('replace-data', 'given-up', 'an administrator has chosen other data for the cluster');
     const reason = `the record in etcd shows that ${source} has every acknowledged commit`;

@@ -26,6 +26,8 @@ export interface Entitlement {
   readonly formerSystems?: readonly string[] | undefined;
   /** The timelines that were ended by a member that may have lost WAL, oldest first. See lost-wal.ts. */
   readonly unproven?: readonly TimelineRange[] | undefined;
+  /** What the last promotions have left unreplayed, oldest first. See lost-wal.ts. */
+  readonly tails?: readonly DroppedTail[] | undefined;
   /** Equals `timeline` until the standby that `pgcm adopt` has chosen is promoted. The others' commits are given up. */
   readonly adopted?: number | undefined;
 }
@@ -35,6 +37,14 @@ export interface TimelineRange {
   readonly first: number;
   readonly last: number;
 }
+
+/** WAL that a standby had received, and that its promotion has left behind as the first part of a record. */
+export interface WalTail {
+  readonly fork: bigint;
+  readonly received: bigint;
+}
+
+export interface DroppedTail extends TimelineRange, WalTail {}
 
 export interface Claim {
   readonly member: string;

@@ -1,6 +1,11 @@
 import type { Milliseconds } from '../time.js';
 import type { AccessFailure } from '../checks/server-access.js';
 
+export interface WalSender {
+  readonly host: string;
+  readonly port: number;
+}
+
 /** What the local PostgreSQL says about itself. */
 export interface LocalAnswer {
   readonly kind: 'answered';
@@ -24,6 +29,8 @@ export interface LocalAnswer {
   readonly receives: boolean;
   /** The timeline of the WAL that it receives. */
   readonly received?: number;
+  /** The server from which it receives WAL. */
+  readonly sender?: WalSender;
   /**
    * How far this standby's clock is ahead of its upstream server's clock. Negative if it is behind. The value
    * includes the network latency.

@@ -1,4 +1,4 @@
-import type { Entitlement, TimelineRange } from './entitlement.js';
+import type { DroppedTail, Entitlement, TimelineRange, WalTail } from './entitlement.js';
 import { describeLostCommits, type LostCommits } from './recovery.js';
 
 /** A disk can forget: after a bad sector, a write cache that lies, or a return to a snapshot, flushed WAL is gone. */
@@ -28,14 +28,41 @@ export function unprovenAfter(
 }
 
 /**
+ * The record's `tails` after a promotion to `timeline`. Damage can look like half a record, and the standby may have
+ * confirmed all that it had received. So each member checks the tail against its own WAL before it is rewound.
+ */
+export function tailsAfter(
+  record: Entitlement,
+  timeline: number,
+  tail: WalTail | undefined,
+): readonly DroppedTail[] | undefined {
+  if (tail === undefined || record.adopted === record.timeline) return record.tails;
+  return [...(record.tails ?? []), { first: record.timeline, last: timeline - 1, ...tail }].slice(
+    -MOST_RANGES,
+  );
+}
+
+/** @param own the newest timeline of the data */
+export const tailOn = ({ tails }: Entitlement, own: number): DroppedTail | undefined =>
+  tails?.findLast(({ first, last }) => first <= own && own <= last);
+
+/**
  * The timeline on which data may have acknowledged commits that the primary lacks. Undefined if the record rules that out.
  * @param own the newest timeline of the data
  * @param hasDiverged whether the data is known to have WAL that the primary lacks
+ * @param isTailChecked whether the data is known to have no complete record within `tailOn` its timeline
  */
-export function timelineInDoubt(record: Entitlement, own: number, hasDiverged: boolean): number | undefined {
+export function timelineInDoubt(
+  record: Entitlement,
+  own: number,
+  hasDiverged: boolean,
+  isTailChecked = false,
+): number | undefined {
   const { unproven = [], timeline } = record;
   // A primary sends only what it has flushed.
   if (own === timeline) return hasDiverged ? own : undefined;
+  const tail = isTailChecked ? undefined : tailOn(record, own);
+  if (tail !== undefined) return tail.first;
   const isForgotten = unproven.length >= MOST_RANGES && unproven.every(({ first }) => own < first);
   return isForgotten ? own : unproven.findLast(({ first, last }) => first <= own && own <= last)?.first;
 }

@@ -1,4 +1,5 @@
 import type { Upstream } from '../server.js';
+import type { DroppedTail } from './entitlement.js';
 import type { KeptCommits } from './lost-wal.js';
 import type { LostCommits } from './recovery.js';
 
@@ -8,10 +9,20 @@ export interface MemberWal {
   timeline(signal: AbortSignal): Promise<number>;
 
   /**
-   * Where the valid WAL ends, without that of any later timeline.
-   * @param position the end of all WAL, according to PostgreSQL. Without it, the WAL is read, which can take long.
+   * Where the last complete record ends, without those of any later timeline. Like a replay, this stops at damage.
+   * @param replayed how far PostgreSQL has got. Without it, all WAL since the last checkpoint is read.
    */
-  endOf(timeline: number, position: bigint | undefined, signal: AbortSignal): Promise<bigint>;
+  endOf(timeline: number, replayed: bigint | undefined, signal: AbortSignal): Promise<bigint>;
+
+  /**
+   * How far another member can stream this timeline from here. It is 0 if the data is on another timeline, or if
+   * PostgreSQL would also send damaged WAL.
+   * @param position how far PostgreSQL has received or replayed WAL
+   */
+  offer(timeline: number, position: bigint | undefined, signal: AbortSignal): Promise<bigint>;
+
+  /** Whether the files have a complete record within this tail. */
+  hasRecordIn(tail: DroppedTail, signal: AbortSignal): Promise<boolean>;
 
   /** How far `primary` has flushed WAL. Undefined unless it is the primary of this timeline. */
   flushedOn(primary: Upstream, timeline: number, signal: AbortSignal): Promise<bigint | undefined>;

@@ -8,7 +8,7 @@ import { runWithDeadline, sleep, withLinkedSignal } from '../../util/time/deadli
 import { Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { periodically } from '../../util/tasks/periodically.js';
-import type { Decision, View } from '../../member/decide/decide.js';
+import type { Decision, DecisionName, View } from '../../member/decide/decide.js';
 import type { DirectedParts, Director } from '../../member/director.js';
 import type { LocalView } from '../../member/observe/local-view.js';
 import { becomePrimary } from '../../member/act/promotion.js';
@@ -35,6 +35,8 @@ const STREAM_GRACE_PERIOD: Milliseconds = 10_000;
 
 /** How often pgcm tries to create the first entitlement record (the list of members that may be promoted). */
 const RECORD_RETRY_INTERVAL: Milliseconds = 1_000;
+
+const BACKLOG: DecisionName = 'backlog';
 
 export interface AgentOrdersOptions {
   readonly member: string;
@@ -63,6 +65,10 @@ export class AgentOrders implements Director {
   #mayStart = false;
   /** Whether the control loop's last check showed that this member may be promoted. */
   #isPromotable = false;
+  /** See `ScoreSituation`. */
+  #hasBacklog = false;
+  /** The same, when this member was last rated. */
+  #hadBacklog = false;
   /** True if PostgreSQL is down and the control loop cannot start it. */
   #isBlocked = false;
   /** Whether the control loop's last failure was a timeout. The loop tries again, and may well succeed. */
@@ -102,6 +108,7 @@ export class AgentOrders implements Director {
       hasOwnChanges,
     });
     this.#isPromotable = view.isPromotable;
+    this.#hasBacklog = decision.name === BACKLOG;
     const mustStart = isDown(view.local);
     if (decision.action === 'repair' || decision.action === 'restart') this.#mayStart = true;
     else if (view.local === 'standby' || view.local === 'primary') this.#mayStart = false;
@@ -114,8 +121,9 @@ export class AgentOrders implements Director {
     this.#isSlow = isTimeout;
     const hasWaited = this.#lastReport.value?.mayLackWal === true && local.mayLackWal !== true;
     this.#lastReport.set({ ...local, problem: problem ?? (this.#isBlocked ? doing : undefined) });
-    // PostgreSQL has died, or may be promoted at last. Tell Pacemaker now, instead of waiting for the next monitor action.
-    if ((isDown(local.state) && !this.#mayStart) || hasWaited) this.#rate(local);
+    const hasDied = isDown(local.state) && !this.#mayStart;
+    // These change who is promoted. Tell Pacemaker now, instead of waiting for the next monitor action.
+    if (hasDied || hasWaited || this.#hasBacklog !== this.#hadBacklog) this.#rate(local);
   }
 
   /**
@@ -138,7 +146,9 @@ export class AgentOrders implements Director {
       local: { ...local, streams },
       comesBack: this.#mayStart,
       hasSuccessor: this.#hasSuccessor,
+      hasBacklog: this.#hasBacklog,
     });
+    this.#hadBacklog = this.#hasBacklog;
     if (rating !== undefined) scores.follow(rating);
   }
 

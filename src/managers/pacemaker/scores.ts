@@ -23,6 +23,8 @@ export interface ScoreSituation {
   readonly comesBack: boolean;
   /** True if this member was the most recent primary, and a standby is eligible to replace it. */
   readonly hasSuccessor: boolean;
+  /** True while the primary is lost, and this standby replays a large backlog. See `View.hasBacklog`. */
+  readonly hasBacklog?: boolean;
 }
 
 /** What Pacemaker has to know about a member. */
@@ -35,9 +37,10 @@ export interface Rating {
 }
 
 /** @returns what to send to Pacemaker, or undefined if nothing should be sent now */
-export function rate({ member, record, local, comesBack, hasSuccessor }: ScoreSituation): Rating | undefined {
+export function rate(situation: ScoreSituation): Rating | undefined {
+  const { member, record, local, comesBack, hasSuccessor, hasBacklog } = situation;
   const isEntitled = record?.entitled.has(member) === true;
-  const isCandidate = isEntitled && local.mayLackWal !== true;
+  const isCandidate = isEntitled && local.mayLackWal !== true && hasBacklog !== true;
   switch (local.state) {
     case 'primary': {
       const isConfirmed = record?.primary === member && record.timeline === local.timeline;

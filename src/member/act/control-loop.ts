@@ -313,7 +313,7 @@ export class ControlLoop implements Service {
         await withHeartbeat(this.#options.onIteration, this.#options.upgrading?.settle(signal));
         return;
       case 'follow': {
-        const from = upstreamOf(shared, primary);
+        const from = upstreamOf(shared, local.donor ?? primary);
         await server.follow(from, signal);
         observer.stream.follows = from;
         return;

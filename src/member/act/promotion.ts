@@ -9,11 +9,11 @@ import {
   type EntitlementStore,
   type SeenRecord,
 } from '../../domain/replication/entitlement.js';
-import { unprovenAfter } from '../../domain/replication/lost-wal.js';
+import { tailsAfter, unprovenAfter } from '../../domain/replication/lost-wal.js';
 import type { ReplicationControl, ReplicationSession } from '../../domain/replication/replication.js';
 import { formatPosition } from '../../domain/replication/wal-position.js';
 import type { Revision } from '../../domain/routing/route.js';
-import { LostWal, type Server } from '../../domain/server.js';
+import { LostWal, type NewTimeline, type Server } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { attempt, resign } from './leave-record.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -98,12 +98,12 @@ export async function becomePrimary(
     const { timeline } = claimed;
     let promotedAt = claimedAt;
     try {
-      const position = await server.promote(timeline, signal, handover?.handover, options.lowersLimits?.());
+      const begun = await server.promote(timeline, signal, handover?.handover, options.lowersLimits?.());
       promotedAt = monotonic();
-      requirePosition(member, claimed.record, position);
+      requirePosition(member, claimed.record, begun.position);
       options.onPromoted(timeline);
       const patience = Math.max(CONFIRM_WITHIN, promotedAt - began);
-      await confirm(options, { ...claimed, position, request: handover }, patience, signal);
+      await confirm(options, { ...claimed, ...begun, request: handover }, patience, signal);
     } catch (error) {
       await server.stop('immediate', new AbortController().signal);
       if (error instanceof LostWal) await resign(options.store, member, options.onWritten, signal);
@@ -269,17 +269,19 @@ async function claimWith(
  */
 async function confirm(
   { member, store, onWritten, isProven }: PromotionOptions,
-  claimed: Claimed & { readonly position: bigint; readonly request: MoveRequest | undefined },
+  claimed: Claimed & NewTimeline & { readonly request: MoveRequest | undefined },
   patience: Milliseconds,
   signal: AbortSignal,
 ): Promise<void> {
-  const { timeline, position, request } = claimed;
+  const { timeline, position, tail, request } = claimed;
   let end = monotonic() + patience;
   for (let { record, revision } = claimed; ;) {
     const unproven = unprovenAfter(record, { member, timeline, isProven: isProven() });
+    const tails = tailsAfter(record, timeline, tail);
     const next: Entitlement = {
       ...record,
       ...(unproven && { unproven }),
+      ...(tails && { tails }),
       counter: record.counter + 1,
       primary: member,
       timeline,

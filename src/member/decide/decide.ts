@@ -67,8 +67,10 @@ export interface View {
    * - `mayLackWal` is not set.
    */
   readonly isPromotable: boolean;
-  /** This member has restarted, so its disk may have lost WAL, and another entitled member may have more. */
+  /** This member has restarted, so its disk may have lost WAL, and another member may have more. */
   readonly mayLackWal?: boolean;
+  /** A member that cannot take over has that WAL, and this member does not follow it yet. */
+  readonly hasNewDonor?: boolean;
   /** This member has commits that the primary lacks, and clients may have been told that they are safe. */
   readonly keepsCommits?: boolean;
   /**
@@ -116,7 +118,7 @@ export interface View {
  *   of the primary.
  * - `rebuild`: remove this member from the record, stop PostgreSQL, and copy the data of the primary.
  * - `settle`: after a major upgrade, put the data in place that the record names, or set the data aside for a copy.
- * - `follow`: stream from the primary that the record names.
+ * - `follow`: stream from the primary that the record names, or from a donor while that primary is lost.
  * - `promote`: claim the next timeline in the record, promote PostgreSQL, and confirm the promotion in the record.
  */
 export type Action =
@@ -355,6 +357,12 @@ export const decisions = [
     when: { isPromotable: true, primary: 'lost' },
     action: 'promote',
     why: 'the primary is lost',
+  },
+  {
+    name: 'fetch',
+    when: { primary: 'lost', hasNewDonor: true },
+    action: 'follow',
+    why: 'the primary is lost, and another member has more WAL',
   },
   {
     name: 'restarted',

@@ -1,31 +1,57 @@
 import type { Milliseconds } from '../../domain/time.js';
 
-/** Another entitled member, as a member sees it that has restarted, and so may have lost WAL. */
+/** Another member, as a member sees it that has restarted, and so may have lost WAL. */
 export interface Rival {
   readonly name: string;
-  /** See `MemberReport.walEnd`. */
+  /** A `candidate` could take the role. A `donor` cannot, but others can stream its WAL. */
+  readonly kind: 'candidate' | 'donor';
+  /** The end of its last complete record, if it has reported that. */
   readonly walEnd: bigint | undefined;
-  readonly failedClaims: number;
+  /** For how long it has not advanced. */
+  readonly quiet: Milliseconds;
+}
+
+export interface Contender {
+  /** Undefined while this member is reading its files. */
+  readonly walEnd: bigint | undefined;
+  /** Whether PostgreSQL has got to the end of those files. */
+  readonly isReady: boolean;
+  readonly wasPrimary: boolean;
+  readonly quiet: Milliseconds;
 }
 
 /** How long a member may take to say where its WAL ends. Hosts that lose their power together boot at different speeds. */
 export const HEARING_LIMIT: Milliseconds = 30_000;
 
-/** How long a member with more WAL may take to claim the role. It may itself have to wait for a third one. */
-export const YIELDING_LIMIT: Milliseconds = 3 * HEARING_LIMIT;
+/** The same for a donor. It counts only if its pgcm runs, so this covers no boot. */
+const OFFER_LIMIT: Milliseconds = 10_000;
 
-/** After so many failed promotions, a member counts as unable to serve. */
-const MOST_FAILED_CLAIMS = 3;
+/** How long a member with more WAL may take to claim the role. It may itself have to wait for a third one. */
+const YIELDING_LIMIT: Milliseconds = 3 * HEARING_LIMIT;
+
+/** The members that a restarted member must wait for, before it takes the role. */
+export function awaitedRivals(own: Contender, rivals: readonly Rival[]): readonly Rival[] {
+  const { walEnd: end = 0n, isReady, wasPrimary } = own;
+  const standstill = Math.min(own.quiet, ...rivals.map(({ quiet }) => quiet));
+  // All WAL came from the primary, and a second entitled member shows whether that has lost an acknowledged commit.
+  const isWitnessed =
+    wasPrimary && rivals.some(({ kind, walEnd = 0n }) => kind === 'candidate' && walEnd > 0n);
+  return rivals.filter(({ kind, walEnd, quiet }) => {
+    if (walEnd === undefined)
+      return kind === 'candidate' ? quiet < HEARING_LIMIT : !isWitnessed && quiet < OFFER_LIMIT;
+    if (kind === 'donor') return walEnd > end && standstill < HEARING_LIMIT;
+    // A claim before the end of the replay would keep out a candidate that is ready sooner.
+    return walEnd > (isReady ? end : 0n) && standstill < YIELDING_LIMIT;
+  });
+}
 
 /**
- * The members that a restarted member must wait for, before it takes the role.
- * @param own how far its WAL is known to reach
- * @param quiet for how long none of the rivals has advanced
+ * The member from which to fetch WAL before the promotion. The donor itself is never promoted: the primary does not wait
+ * for it, and so could go on acknowledging commits beside it.
+ * @param awaited the result of `awaitedRivals`
  */
-export function awaitedRivals(own: bigint, rivals: readonly Rival[], quiet: Milliseconds): readonly Rival[] {
-  return rivals.filter(
-    ({ walEnd, failedClaims }) =>
-      failedClaims < MOST_FAILED_CLAIMS &&
-      (walEnd === undefined ? quiet < HEARING_LIMIT : walEnd > own && quiet < YIELDING_LIMIT),
-  );
+export function donorAmong({ walEnd: end }: Contender, awaited: readonly Rival[]): Rival | undefined {
+  const ahead = awaited.filter(({ walEnd = 0n }) => end !== undefined && walEnd > end);
+  if (ahead.some(({ kind }) => kind === 'candidate')) return undefined;
+  return ahead.find(({ walEnd = 0n }) => ahead.every((other) => walEnd >= (other.walEnd ?? 0n)));
 }

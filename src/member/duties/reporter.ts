@@ -61,6 +61,7 @@ export class Reporter {
       asks: 0,
       answers: 0,
       ...(local.walEnd !== undefined && { walEnd: local.walEnd }),
+      ...(local.walOffer !== undefined && { walOffer: local.walOffer }),
       ...(local.keptCommits !== undefined && { keptCommits: local.keptCommits }),
       ...(local.stoppedCopy !== undefined && { stoppedCopy: local.stoppedCopy }),
       ...(local.badPage !== undefined && { badPage: local.badPage }),

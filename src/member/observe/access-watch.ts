@@ -6,7 +6,7 @@ import {
   type ServerAccess,
   type ServerProcess,
 } from '../../domain/checks/server-access.js';
-import type { LocalAnswer, LocalRoles } from '../../domain/replication/local-role.js';
+import type { LocalAnswer, LocalRoles, WalSender } from '../../domain/replication/local-role.js';
 import type { Server } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -30,14 +30,17 @@ export interface RunningServer {
 /** Finds out the state of a PostgreSQL whose postmaster runs, whether or not pgcm can log in. */
 export class AccessWatch {
   readonly #options: AccessWatchOptions;
+  readonly #isDonor: (sender: WalSender) => boolean;
   /** The postmaster to which the other fields belong. */
   #run: string | undefined;
   #last: RunningServer | undefined;
   #stoppingSince: Milliseconds | undefined;
   #unansweredSince: Milliseconds | undefined;
 
-  constructor(options: AccessWatchOptions) {
+  /** @param isDonor whether this server is a member other than the primary */
+  constructor(options: AccessWatchOptions, isDonor: (sender: WalSender) => boolean) {
     this.#options = options;
+    this.#isDonor = isDonor;
   }
 
   /** Undefined while PostgreSQL does not run. */
@@ -74,7 +77,10 @@ export class AccessWatch {
     return this.#last;
   }
 
-  #withAnswer(answer: LocalAnswer): RunningServer {
+  #withAnswer(given: LocalAnswer): RunningServer {
+    // Everybody takes a stream for a sign that the primary lives, and that this standby is up to date.
+    const isFetching = given.sender !== undefined && this.#isDonor(given.sender);
+    const answer = isFetching ? { ...given, receives: false, received: 0 } : given;
     const { system, inRecovery, timeline, receives: streams, received, position, replayed } = answer;
     const role = inRecovery ? 'standby' : 'primary';
     const process = { phase: 'ready', role, system, streams } as const;

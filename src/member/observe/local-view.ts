@@ -29,11 +29,14 @@ export interface LocalView {
   /** See `MemberReport`. */
   readonly sortsOtherwise?: string;
   readonly walEnd?: bigint | undefined;
+  readonly walOffer?: bigint | undefined;
   readonly keptCommits?: string | undefined;
   readonly stoppedCopy?: string | undefined;
   readonly badPage?: string | undefined;
   /** See `View`. */
   readonly mayLackWal?: boolean;
+  /** The member whose WAL this one fetches before its promotion. */
+  readonly donor?: string | undefined;
   readonly progress?: string | undefined;
   readonly isPromoting?: boolean;
 }

@@ -3,22 +3,21 @@ import type { SortVerdict } from '../../domain/checks/sort-order.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { memberIn } from '../../domain/operations/spec.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
-import type { LocalAnswer, PostgresSnapshot } from '../../domain/replication/local-role.js';
+import type { LocalAnswer, PostgresSnapshot, WalSender } from '../../domain/replication/local-role.js';
 import type { MemberWal } from '../../domain/replication/own-wal.js';
-import { describeKept } from '../../domain/replication/lost-wal.js';
 import type { Fitness, Server, ServerState } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { Backlog } from '../decide/backlog.js';
 import type { View } from '../decide/decide.js';
 import { placeOf } from '../decide/succession.js';
 import type { HostWatch } from './host-watch.js';
-import { OwnCommits } from './wal/own-commits.js';
+import type { OwnCommits } from './wal/own-commits.js';
 import { onlyState, UNKNOWN, type LocalView } from './local-view.js';
 import { AccessWatch, type AccessWatchOptions } from './access-watch.js';
 import type { SecondOpinion } from './second-opinion.js';
 import { StreamCheck } from './stream-check.js';
-import { WalContest, type ContestEntry } from './wal/contest.js';
-import { WalProof } from './wal/proof.js';
+import type { WalProof } from './wal/proof.js';
+import { WalWatch } from './wal/wal-watch.js';
 import type { SharedState } from '../shared.js';
 import { tryPort } from '../../util/net/listens.js';
 import { formatDuration } from '../../domain/spans.js';
@@ -87,7 +86,7 @@ export class Observer {
   readonly stream: StreamCheck;
   readonly proof: WalProof;
   readonly commits: OwnCommits;
-  readonly #contest: WalContest;
+  readonly #wal: WalWatch;
   readonly #backlog = new Backlog();
   readonly #running: AccessWatch;
   /** The last time at which this standby was streaming. */
@@ -147,12 +146,12 @@ export class Observer {
 
   constructor(options: ObserverOptions) {
     this.#options = options;
-    this.#running = new AccessWatch(options);
+    this.#running = new AccessWatch(options, (sender) => this.#isDonor(sender));
     this.stream = new StreamCheck(options);
-    const { member, shared, wal, onCompared: onChange } = options;
-    this.proof = new WalProof({ member, shared, wal, onChange });
-    this.commits = new OwnCommits(wal);
-    this.#contest = new WalContest({ member, shared, wal, onChange });
+    const { member, shared, server, wal, onCompared: onChange } = options;
+    this.#wal = new WalWatch({ member, shared, server, wal, onChange });
+    this.proof = this.#wal.proof;
+    this.commits = this.#wal.commits;
   }
 
   async look(signal: AbortSignal): Promise<{ readonly view: View; readonly local: LocalView }> {
@@ -181,19 +180,18 @@ export class Observer {
     // A primary that returns is no worse than it would be without pgcm.
     const barred = record?.primary === member ? undefined : sorting?.barred;
     const isConfirmed = record?.primary === member && record.timeline === local.timeline;
-    const isEligible =
-      barred === undefined && found.isGuarded && (await this.#isPromotable(record, local, role, signal));
-    const end = await this.#seeWal(found, isConfirmed, upgrade !== undefined);
-    const missesPrimary = missedPrimary && this.#lostSince !== undefined;
-    // If pgcm has not started this PostgreSQL, it is about to restart it.
-    const couldServe = (isEligible || !found.isGuarded) && !shared.own.maintenance;
-    const { walEnd, awaited } = this.#contest.look(record, { missesPrimary, couldServe, end }, signal);
-    const mayLackWal = isEligible && !this.proof.isProven && awaited !== undefined;
     // An empty folder proves nothing, because its disk may only be unmounted.
     const isDiscarded = local.state === 'unfinished' && !this.hasOwnChanges;
     if (isConfirmed || isDiscarded) await this.commits.forget();
-    const kept = await this.commits.kept();
-    const keptCommits = describeKept(kept);
+    const missesPrimary = missedPrimary && this.#lostSince !== undefined;
+    const wal = await this.#wal.look(
+      {
+        ...{ record, local, answer: role, isGuarded: found.isGuarded, isConfirmed, missesPrimary },
+        ...{ isBarred: barred !== undefined, isUpgrading: upgrade !== undefined },
+      },
+      signal,
+    );
+    const { mayLackWal, keptCommits, donor } = wal.local;
     const { access } = this;
     const view: View = {
       maintenance: shared.maintenance,
@@ -204,9 +202,10 @@ export class Observer {
       isConfirmed,
       isCutOff: local.state === 'primary' && !this.isSure && shared.silence >= isolation,
       primary,
-      stream: kept === undefined ? this.stream.look(local, record, primary, signal) : 'differs',
-      isPromotable: isEligible && !mayLackWal,
-      ...(mayLackWal && { mayLackWal }),
+      stream: wal.kept === undefined ? this.stream.look(local, record, primary, signal) : 'differs',
+      isPromotable: wal.isPromotable,
+      ...(mayLackWal === true && { mayLackWal }),
+      ...(donor !== undefined && donor !== this.stream.follows?.name && { hasNewDonor: true }),
       ...(keptCommits !== undefined && { keepsCommits: true }),
       ...(this.#backlog.isShrinking(local.position, local.replayed, monotonic()) && { hasBacklog: true }),
       needsRestart: fitness.needsRestart === true,
@@ -222,47 +221,20 @@ export class Observer {
       order: this.#options.order?.(),
       isHalted: this.#options.isHalted?.() === true,
     };
-    const advice =
-      local.advice ??
-      keptCommits ??
-      (mayLackWal && missesPrimary ? awaited : undefined) ??
-      this.#adviceAbout(view, found.clockAhead) ??
-      fitness.advice;
+    const advice = local.advice ?? wal.advice ?? this.#adviceAbout(view, found.clockAhead) ?? fitness.advice;
     const unfit = local.unfit ?? fitness.unfit;
     const { isOldProgram, exposure } = fitness;
     const code = { ...(isOldProgram && { isOldProgram }), ...(exposure && { exposure }) };
     const sorts = sorting && { sortsOtherwise: sorting.difference };
-    const wal = { walEnd, keptCommits, mayLackWal };
-    return { view, local: { ...local, advice, unfit: barred ?? unfit, ...code, ...sorts, ...wal } };
+    return { view, local: { ...local, advice, unfit: barred ?? unfit, ...code, ...sorts, ...wal.local } };
   }
 
-  async #seeWal(
-    { local, role: answer }: { readonly local: LocalView; readonly role: LocalAnswer | undefined },
-    isConfirmed: boolean,
-    isUpgrading: boolean,
-  ): Promise<ContestEntry['end']> {
-    const sighting = { run: isUpgrading ? undefined : this.#options.server.run, position: answer?.position };
-    if (isUpgrading) this.proof.expectStop();
-    await this.proof.see({ ...sighting, isConfirmed: isConfirmed && !!answer, streams: local.streams });
-    const hasReadAll = answer === undefined ? local.recovery === 'waits' : answer.readsOwnWal !== true;
-    return hasReadAll ? sighting : undefined;
-  }
-
-  /**
-   * Whether this member may be promoted. The entitlement record lists each promotable member with a WAL position. The
-   * member must be listed, and must have reached its listed position. A member whose disk was restored from a backup
-   * can be behind that position, and lack acknowledged commits.
-   */
-  async #isPromotable(
-    record: Entitlement | undefined,
-    { recovery }: LocalView,
-    role: LocalAnswer | undefined,
-    signal: AbortSignal,
-  ): Promise<boolean> {
-    const position = record?.entitled.get(this.#options.member);
-    if (position === undefined) return false;
-    if (recovery === 'waits') return this.#options.server.hasWal(position, signal);
-    return role?.inRecovery === true && role.position >= position;
+  #isDonor({ host, port }: WalSender): boolean {
+    const { coordination, trusted } = this.#options.shared;
+    const names = coordination?.members
+      .filter((one) => one.address === host && one.port === port)
+      .map(({ name }) => name);
+    return trusted !== undefined && names?.[0] !== undefined && !names.includes(trusted.primary);
   }
 
   #adviceAbout({ record, local, primary }: View, clockAhead: Milliseconds): string | undefined {

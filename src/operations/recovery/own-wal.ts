@@ -16,12 +16,22 @@ import { compareLastBytes } from '../../adapters/postgres/data/compare.js';
 import { isEarlierData } from '../../adapters/postgres/data/state-files.js';
 import { asText, readState } from '../../util/files/state-reader.js';
 import { forkOf, haveSamePast, lineageOf, passedAt } from '../../domain/replication/ancestry.js';
-import { mayHideCommits } from '../../adapters/postgres/wal/wal-reader.js';
+import type { DroppedTail } from '../../domain/replication/entitlement.js';
+import { LocalWal } from '../../adapters/postgres/wal/local-wal.js';
+import {
+  isSound,
+  mayHideCommits,
+  readWal,
+  type WalEnding,
+  type WalReading,
+} from '../../adapters/postgres/wal/wal-reader.js';
 
 export function ownWal(options: ServerOptions): MemberWal {
   return {
     timeline: async (signal) => (await WalFiles.open(options, signal)).timeline,
-    endOf: (timeline, position, signal) => endOf(options, timeline, position, signal),
+    endOf: (...args) => endOf(options, ...args),
+    offer: (...args) => offer(options, ...args),
+    hasRecordIn: (...args) => hasRecordIn(options, ...args),
     flushedOn: (primary, timeline, signal) => readFlushed(options, primary, timeline, signal),
     commitsMissingOn: (...args) => commitsMissingOn(options, ...args),
     provenRun: provenRunFile(options.stateDirectory),
@@ -37,12 +47,47 @@ export function ownWal(options: ServerOptions): MemberWal {
 async function endOf(
   options: ServerOptions,
   timeline: number,
-  position: bigint | undefined,
+  replayed: bigint | undefined,
   signal: AbortSignal,
 ): Promise<bigint> {
   const wal = await WalFiles.open(options, signal);
   if (wal.timeline > timeline) return passedAt(wal.lineage, timeline);
-  return position ?? (await wal.endOfReplay(signal)).end;
+  return (await readBesideReplay(options, wal, replayed, { signal })).end;
+}
+
+async function offer(
+  options: ServerOptions,
+  timeline: number,
+  position: bigint | undefined,
+  signal: AbortSignal,
+): Promise<bigint> {
+  const wal = await WalFiles.open(options, signal);
+  if (wal.timeline !== timeline || wal.control.isIncomplete) return 0n;
+  const ending = await readBesideReplay(options, wal, undefined, { signal, written: position });
+  return !isSound(ending) && (position ?? 0n) > ending.end ? 0n : ending.end;
+}
+
+/** A restartpoint can remove the files that are being read. The WAL then goes on at that restartpoint. */
+async function readBesideReplay(
+  options: ServerOptions,
+  wal: WalFiles,
+  from: bigint | undefined,
+  reading: WalReading & { readonly signal: AbortSignal },
+): Promise<WalEnding> {
+  const ending = await wal.ending(from ?? wal.control.redo, reading);
+  const now = await WalFiles.open(options, reading.signal);
+  return now.control.redo > ending.end ? readBesideReplay(options, now, undefined, reading) : ending;
+}
+
+async function hasRecordIn(
+  options: ServerOptions,
+  { first, fork, received }: DroppedTail,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const { segmentSize } = (await WalFiles.open(options, signal)).control;
+  const source = new LocalWal(options.dataDirectory, segmentSize).source(first);
+  const { end } = await readWal(source, fork, { signal, until: fork + 1n });
+  return fork < end && end <= received;
 }
 
 async function commitsMissingOn(

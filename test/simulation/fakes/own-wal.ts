@@ -10,6 +10,12 @@ export function ownWalOf(own: Installation, login: Login): MemberWal {
   return {
     timeline: () => Promise.resolve(own.data?.last.timeline ?? 0),
     endOf: (timeline) => login.world.current.sleep(20).then(() => positionOf(upTo(timeline).length)),
+    async offer(timeline) {
+      await login.world.current.sleep(20);
+      return own.data?.last.timeline === timeline ? positionOf(own.data.last.end) : 0n;
+    },
+    hasRecordIn: ({ first, fork, received }) =>
+      Promise.resolve(upTo(first).some(({ end }) => positionOf(end) > fork && positionOf(end) <= received)),
     flushedOn: ({ address }, timeline, signal) =>
       askOnce(
         { ...login, address },

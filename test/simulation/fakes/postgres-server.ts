@@ -9,6 +9,7 @@ import type {
   OldPrimary,
   Recovery,
   Server,
+  NewTimeline,
   ServerState,
   ServerWork,
   Upstream,
@@ -162,7 +163,7 @@ export class FakeServer implements Server, OldPrimary {
     return session.work(flushes, work, signal).finally(session.wire.close);
   }
 
-  async promote(timeline: number, signal: AbortSignal, shutdown?: number): Promise<bigint> {
+  async promote(timeline: number, signal: AbortSignal, shutdown?: number): Promise<NewTimeline> {
     const session = new Session({ ...this.#login, timeout: LIMITS.promotion });
     try {
       const stream = await session.query(({ receiver }) => receiver, signal);
@@ -179,7 +180,7 @@ export class FakeServer implements Server, OldPrimary {
         signal,
         LIMITS.promotion,
       );
-      return await session.query((server) => positionOf(server.write().end), signal);
+      return await session.query((server) => ({ position: positionOf(server.write().end) }), signal);
     } finally {
       session.wire.close();
     }

@@ -118,6 +118,7 @@ export function localRoles(login: Login, onEnd: () => void): LocalRoles {
             ...{ kind: 'answered' as const, system: data.system, inRecovery, timeline: timelineOf(server) },
             ...{ position: positionOf(data.last.end), receives: receives(server), clockAhead: 0, lag: 0 },
             received: receives(server) ? data.last.timeline : 0,
+            ...(receives(server) && { sender: { host: data.upstream ?? '', port: POSTGRES_PORT } }),
           };
         }, signal);
       } catch (error) {

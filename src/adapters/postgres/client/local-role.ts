@@ -14,7 +14,7 @@ const QUERY = `
          CASE WHEN pg_is_in_recovery() THEN 0 ELSE ${WRITTEN_TIMELINE} END AS timeline,
          CASE WHEN pg_is_in_recovery() THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())
               ELSE pg_current_wal_flush_lsn() END::text AS position, pg_last_wal_replay_lsn()::text AS replayed,
-         CASE WHEN r.status = 'streaming' THEN r.received_tli END AS received,
+         CASE WHEN r.status = 'streaming' THEN r.received_tli END AS received, r.sender_host, r.sender_port,
          pg_is_in_recovery() AND pg_last_wal_receive_lsn() IS NULL AS before_stream,
          1000 * extract(epoch FROM r.last_msg_receipt_time - r.last_msg_send_time)::float AS clock_ahead, ${LAG}
   FROM ${RECEIVER}`;
@@ -80,6 +80,9 @@ export class LocalRoleReader implements LocalRoles {
         ...(readsOwnWal && { readsOwnWal }),
         receives: typeof row?.['received'] === 'number',
         received: Number(row?.['received'] ?? 0),
+        ...(typeof row?.['sender_host'] === 'string' && {
+          sender: { host: row['sender_host'], port: Number(row['sender_port']) },
+        }),
         lag: lagIn(row),
         clockAhead: Number(row?.['clock_ahead'] ?? 0),
       };

@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import { PgcmError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
+import type { NewTimeline } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { parsePosition } from '../../../domain/replication/wal-position.js';
 import { monotonic } from '../../../util/time/clock.js';
@@ -91,7 +92,7 @@ export async function promote(
   log: Log,
   signal: AbortSignal,
   spare?: Connection,
-): Promise<bigint> {
+): Promise<NewTimeline> {
   const options = forLongWork(given);
   const { local, dataDirectory, member } = options;
   const replay = watchWork(dataDirectory, ['startup']);
@@ -101,7 +102,7 @@ export async function promote(
     stall: PROMOTION_STALL,
   };
   let received = 0n;
-  const work = async (connection: Connection, on: AbortSignal): Promise<bigint> => {
+  const work = async (connection: Connection, on: AbortSignal): Promise<NewTimeline> => {
     if (await guardPromotion(options, connection, log, on)) {
       await reserveTimelines(dataDirectory, timeline);
       await disableRestoreCommand(options, connection, log, on);
@@ -199,14 +200,14 @@ async function waitUntil(
   return (await until(check, polling, signal)) ? 'done' : 'timed-out';
 }
 
-/** Proves that the new primary can write to its disk. Returns its WAL flush position. */
+/** Proves that the new primary can write to its disk. */
 async function flushed(
   options: ServerOptions,
   connection: Connection,
   { timeline, received }: { readonly timeline: number; readonly received: bigint },
   signal: AbortSignal,
-): Promise<bigint> {
-  await checkFork(options, connection, timeline, signal, received);
+): Promise<NewTimeline> {
+  const tail = await checkFork(options, connection, timeline, signal, received);
   await connection.query(FLUSH);
   const [row] = await connection.query(
     `SELECT ${WRITTEN_TIMELINE} AS timeline, pg_current_wal_flush_lsn()::text AS position`,
@@ -218,6 +219,6 @@ async function flushed(
     );
   }
   const position = parsePosition(textOf(row['position']));
-  if (position !== undefined) return position;
+  if (position !== undefined) return { position, tail };
   throw new PgcmError('invalid-answer', `${placeOf(options.local)} reports no WAL position`);
 }

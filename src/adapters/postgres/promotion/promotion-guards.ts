@@ -1,5 +1,6 @@
 import { PgcmError } from '../../../domain/errors.js';
 import { CLOSED_GATE, GATE } from '../../../domain/replication/failover-slots.js';
+import type { WalTail } from '../../../domain/replication/entitlement.js';
 import type { Log } from '../../../domain/log.js';
 import { LostWal } from '../../../domain/server.js';
 import { barrierAround } from '../../../domain/replication/synchronous-names.js';
@@ -58,6 +59,7 @@ export async function guardPromotion(
  * Checks that the new timeline begins after the last complete record that the standby had received. The standby may
  * have confirmed every one of these records to its primary.
  * @param earlier how far the standby had received WAL before its last restart, if that is known
+ * @returns the part of a record that the promotion has left behind, if any
  * @throws LostWal
  */
 export async function checkFork(
@@ -66,19 +68,20 @@ export async function checkFork(
   timeline: number,
   signal: AbortSignal,
   earlier = 0n,
-): Promise<void> {
+): Promise<WalTail | undefined> {
   const { member, dataDirectory, binDir, local } = options;
   // Both functions keep their last value after a promotion.
   const [row] = await connection.query(
     'SELECT pg_last_wal_receive_lsn()::text AS received, pg_last_wal_replay_lsn()::text AS replayed',
   );
   const received = earlier || (parsePosition(textOf(row?.['received'])) ?? 0n);
-  if (received <= (parsePosition(textOf(row?.['replayed'])) ?? 0n)) return;
+  if (received <= (parsePosition(textOf(row?.['replayed'])) ?? 0n)) return undefined;
   const fork = (await readLocalHistory(dataDirectory, timeline, local.timeout, signal))?.at(-1);
-  if (fork === undefined || received <= fork.position) return;
+  if (fork === undefined || received <= fork.position) return undefined;
   // A primary that dies can leave a standby with the first part of a record. That is no loss.
   const { segmentSize } = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
-  if (await new LocalWal(dataDirectory, segmentSize).isCutAt(fork, received, signal)) return;
+  if (await new LocalWal(dataDirectory, segmentSize).isCutAt(fork, received, signal))
+    return { fork: fork.position, received };
   throw new LostWal(
     `PostgreSQL of ${member} had received WAL up to ${formatPosition(received)}, but ended its replay at ` +
       `${formatPosition(fork.position)}. For the reason, read ${options.logFile}`,

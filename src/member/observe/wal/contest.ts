@@ -1,107 +1,133 @@
+import type { MemberReport } from '../../../domain/cluster/coordination.js';
 import type { Entitlement } from '../../../domain/replication/entitlement.js';
-import type { MemberWal } from '../../../domain/replication/own-wal.js';
 import { formatPosition } from '../../../domain/replication/wal-position.js';
 import { formatDuration } from '../../../domain/spans.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { BackgroundJob } from '../../../util/tasks/background-job.js';
 import { monotonic } from '../../../util/time/clock.js';
-import { awaitedRivals, HEARING_LIMIT, type Rival } from '../../decide/rivals.js';
+import { awaitedRivals, donorAmong, HEARING_LIMIT, type Contender, type Rival } from '../../decide/rivals.js';
 import type { SharedState } from '../../shared.js';
+import { UNKNOWN } from '../local-view.js';
+import { OwnEnd, type OwnEndOptions, type WalFigures, type WalHolder } from './own-end.js';
 
-export interface WalContestOptions {
-  readonly member: string;
-  readonly shared: Pick<SharedState, 'report' | 'failedClaims' | 'hearsEtcd'>;
-  readonly wal: Pick<MemberWal, 'endOf'>;
-  readonly onChange: () => void;
+export interface WalContestOptions extends OwnEndOptions {
+  readonly shared: Pick<SharedState, 'report' | 'failedClaims' | 'hearsEtcd' | 'coordination'>;
 }
 
-export interface ContestEntry {
+export interface ContestEntry extends WalHolder {
   /** Whether the primary was lost already when PostgreSQL was asked. Otherwise more commits may have come since. */
   readonly missesPrimary: boolean;
-  readonly couldServe: boolean;
-  /** Set once PostgreSQL has read all its WAL. A server that accepts no connections tells no position. */
-  readonly end: { readonly run: string | undefined; readonly position: bigint | undefined } | undefined;
 }
 
-export interface ContestStanding {
-  /** See `MemberReport.walEnd`. */
-  readonly walEnd: bigint | undefined;
+export interface ContestStanding extends WalFigures {
   /** For whom this member must wait if it may have lost WAL, as a text. Undefined if for nobody. */
-  readonly awaited: string | undefined;
+  readonly awaited?: string | undefined;
+  /** The member whose WAL it must then fetch. */
+  readonly donor?: string | undefined;
 }
 
 /** A sound start interrupts its reports of progress only between its steps. A member with more stretches keeps crashing, and beginning again. */
 const MAX_STRETCHES = 5;
 
-/** While there is no primary, the entitled members tell each other where their WAL ends. See decide/rivals.ts. */
+/** After so many failed promotions, a member counts as unable to serve. */
+const MOST_FAILED_CLAIMS = 3;
+
+/** In other states, a member has no WAL to offer, or is too busy to say so. */
+const OFFERING_STATES: readonly string[] = [UNKNOWN, 'remains', 'stopped', 'starting', 'standby'];
+
+interface Heard {
+  /** All that the member has said of its WAL. */
+  readonly news: Set<string>;
+  at: Milliseconds;
+  showsProgress: boolean;
+  stretches: number;
+}
+
+/** While there is no primary, the members tell each other where their WAL ends. See decide/rivals.ts. */
 export class WalContest {
   readonly #options: WalContestOptions;
-  readonly #reading = new BackgroundJob();
-  #read: { readonly key: string; readonly end: bigint | undefined } | undefined;
-  /** All that the members have said of their WAL. */
-  readonly #heard = new Set<string>();
-  readonly #progress = new Map<string, { readonly isShown: boolean; readonly stretches: number }>();
-  #quietSince: Milliseconds = monotonic();
+  readonly #own: OwnEnd;
+  readonly #heard = new Map<string, Heard>();
 
   constructor(options: WalContestOptions) {
     this.#options = options;
+    this.#own = new OwnEnd(options);
   }
 
   look(record: Entitlement | undefined, entry: ContestEntry, signal: AbortSignal): ContestStanding {
     const { member, shared } = this.#options;
-    if (!entry.missesPrimary || !shared.hearsEtcd) {
-      this.#heard.clear();
-      this.#progress.clear();
-    }
-    if (record?.entitled.has(member) !== true) return { walEnd: undefined, awaited: undefined };
-    const walEnd = entry.missesPrimary ? this.#ownEnd(record, entry, signal) : undefined;
-    const rivals = [...record.entitled.keys()].map((name) => this.#hear(name, record));
-    const others = rivals.filter(({ name }) => name !== member);
-    const awaited = awaitedRivals(walEnd ?? 0n, others, monotonic() - this.#quietSince);
-    return { walEnd, awaited: awaited.map((one) => describe(one, walEnd)).join('. ') || undefined };
+    if (!entry.missesPrimary || !shared.hearsEtcd) this.#heard.clear();
+    if (!entry.missesPrimary) this.#own.forget();
+    if (record === undefined) return {};
+    const figures = entry.missesPrimary ? this.#own.look(record, entry, signal) : {};
+    if (!record.entitled.has(member)) return figures;
+    const own: Contender = {
+      walEnd: figures.walEnd,
+      isReady: entry.replay?.hasReadAll === true,
+      wasPrimary: record.primary === member,
+      quiet: this.#quiet(member, [record.timeline, figures.walEnd], shared.report(member)?.progress),
+    };
+    const awaited = awaitedRivals(own, this.#rivals(record, own));
+    return {
+      ...figures,
+      awaited: awaited.map((one) => describe(one, own)).join('. ') || undefined,
+      donor: donorAmong(own, awaited)?.name,
+    };
   }
 
-  #hear(name: string, { timeline }: Entitlement): Rival {
-    const { shared } = this.#options;
-    const report = shared.report(name);
-    const walEnd = report?.record === timeline ? report.walEnd : undefined;
-    const news = [name, timeline, walEnd, this.#credible(name, report?.progress)].join();
-    if (!this.#heard.has(news)) this.#quietSince = monotonic();
-    this.#heard.add(news);
-    return { name, walEnd, failedClaims: shared.failedClaims(name) };
+  #rivals(record: Entitlement, own: Contender): readonly Rival[] {
+    const { member, shared } = this.#options;
+    const { entitled, timeline, adopted } = record;
+    const listed = (shared.coordination?.members ?? []).map(({ name }) => name);
+    return [...new Set([...entitled.keys(), ...listed])].flatMap((name): readonly Rival[] => {
+      if (name === member || shared.failedClaims(name) >= MOST_FAILED_CLAIMS) return [];
+      const report = shared.report(name);
+      const { walEnd, walOffer } = report?.record === timeline ? report : {};
+      if (entitled.has(name) && walEnd !== 0n) {
+        const quiet = this.#quiet(name, [timeline, walEnd], report?.progress);
+        return [{ name, kind: 'candidate', walEnd, quiet }];
+      }
+      // With `pgcm adopt`, an administrator has given up the commits of the others.
+      if (adopted === timeline || (walOffer === undefined && !this.#willOffer(report))) return [];
+      // A donor reads its files only when a candidate has reported.
+      const news = [timeline, walOffer, own.walEnd !== undefined];
+      return [{ name, kind: 'donor', walEnd: walOffer, quiet: this.#quiet(name, news, report?.progress) }];
+    });
   }
 
-  /** A member withdraws its progress whenever its PostgreSQL starts again. */
-  #credible(name: string, progress: string | undefined): string | undefined {
-    const before = this.#progress.get(name) ?? { isShown: false, stretches: 0 };
-    const isShown = progress !== undefined;
-    const stretches = before.stretches + (isShown && !before.isShown ? 1 : 0);
-    this.#progress.set(name, { isShown, stretches });
-    return stretches > MAX_STRETCHES ? undefined : progress;
+  /** Earlier builds make no offer. */
+  #willOffer(report: MemberReport | undefined): boolean {
+    const { member, shared } = this.#options;
+    if (report === undefined || !OFFERING_STATES.includes(report.state)) return false;
+    return report.build === (shared.report(member) ?? report).build;
   }
 
-  #ownEnd(record: Entitlement, { end, couldServe }: ContestEntry, signal: AbortSignal): bigint | undefined {
-    const { wal, onChange } = this.#options;
-    if (end === undefined) return undefined;
-    if (!couldServe) return 0n;
-    // After a claim, the position may include the WAL of a promotion that has failed.
-    if (end.position !== undefined && record.highest === record.timeline) return end.position;
-    const key = [end.run, end.position, record.timeline].join();
-    if (this.#read?.key === key) return this.#read.end;
-    this.#reading.start(
-      () => wal.endOf(record.timeline, end.position, signal).catch(() => end.position),
-      (found) => {
-        if (!signal.aborted) this.#read = { key, end: found };
-        onChange();
-      },
-    );
-    return undefined;
+  /** For how long this member has said nothing new. */
+  #quiet(
+    name: string,
+    figures: readonly (number | bigint | boolean | undefined)[],
+    progress: string | undefined,
+  ): Milliseconds {
+    const heard = this.#heard.get(name) ?? { news: new Set(), at: 0, showsProgress: false, stretches: 0 };
+    this.#heard.set(name, heard);
+    // A member withdraws its progress whenever its PostgreSQL starts again.
+    if (progress !== undefined && !heard.showsProgress) heard.stretches += 1;
+    heard.showsProgress = progress !== undefined;
+    const news = [...figures, heard.stretches > MAX_STRETCHES ? undefined : progress].join();
+    if (!heard.news.has(news)) heard.at = monotonic();
+    heard.news.add(news);
+    return monotonic() - heard.at;
   }
 }
 
-function describe({ name, walEnd }: Rival, own: bigint | undefined): string {
+function describe({ name, kind, walEnd }: Rival, own: Contender): string {
+  if (walEnd === undefined && kind === 'donor') return `${name} may have more, and is reading its WAL`;
   if (walEnd === undefined)
-    return `${name} may have more, and gets ${formatDuration(HEARING_LIMIT)} to report it, or as long as its replay takes`;
-  const here = own === undefined ? 'is still reading its own' : `only up to ${formatPosition(own)}`;
-  return `${name} has WAL up to ${formatPosition(walEnd)}, and this member ${here}`;
+    return `${name} may have more, and gets ${formatDuration(HEARING_LIMIT)} to report it, or as long as its start takes`;
+  const here =
+    own.isReady && own.walEnd !== undefined
+      ? `only up to ${formatPosition(own.walEnd)}`
+      : 'is still reading its own';
+  const next =
+    kind === 'donor' ? `. ${name} cannot take over, so the next primary fetches that WAL first` : '';
+  return `${name} has WAL up to ${formatPosition(walEnd)}, and this member ${here}${next}`;
 }

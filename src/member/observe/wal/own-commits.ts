@@ -1,7 +1,7 @@
 import { describeError, hasCode } from '../../../domain/errors.js';
 import type { DataEvidence } from '../../../domain/permits/member-data.js';
 import type { Entitlement } from '../../../domain/replication/entitlement.js';
-import { timelineInDoubt, type KeptCommits } from '../../../domain/replication/lost-wal.js';
+import { tailOn, timelineInDoubt, type KeptCommits } from '../../../domain/replication/lost-wal.js';
 import type { MemberWal } from '../../../domain/replication/own-wal.js';
 import { isHarmless } from '../../../domain/replication/recovery.js';
 import type { Upstream } from '../../../domain/server.js';
@@ -50,14 +50,16 @@ export class OwnCommits {
       return { kind: 'unreadable', why: describeError(error) };
     }
     const isUnknown = await this.isEarlierData();
-    const doubted = isUnknown ? timeline : timelineInDoubt(record, timeline, hasDiverged);
+    const tail = tailOn(record, timeline);
+    const isTailChecked = tail !== undefined && !(await this.#wal.hasRecordIn(tail, signal));
+    const doubted = isUnknown ? timeline : timelineInDoubt(record, timeline, hasDiverged, isTailChecked);
     const missing =
       doubted === undefined
         ? undefined
         : await this.#wal.commitsMissingOn(primary, doubted, signal, isUnknown && !hasDiverged);
     if (missing === undefined || isHarmless(missing)) {
       await this.#unmark();
-      return { kind: 'read', timeline, hasDiverged, missing };
+      return { kind: 'read', timeline, hasDiverged, missing, ...(isTailChecked && { isTailChecked }) };
     }
     const commits = { ...missing, isGivenUp: false };
     this.#hasNone = false;

@@ -23,6 +23,15 @@ import { keys, memberKeys } from '../keys.js';
 const timeline = (description: string): z.ZodNumber =>
   z.number().int().min(1).max(0xffff_ffff).meta({ description });
 
+const position = z.string().regex(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/);
+
+const parsed = (text: string): bigint => parsePosition(text) ?? 0n;
+
+const range = z.object({
+  first: timeline('The timeline of the former primary.'),
+  last: timeline('The highest timeline before that of its successor.'),
+});
+
 const json = z.object({
   system: decimal('The system identifier of PostgreSQL.'),
   counter: count('A number that increases each time this record is written.'),
@@ -35,7 +44,7 @@ const json = z.object({
   claimed: count(
     'The timeline that is reserved for the promotion of `claimant`, or 0 if no member is being promoted.',
   ),
-  entitled: z.record(z.string().regex(MEMBER_NAME), z.string().regex(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/)).meta({
+  entitled: z.record(z.string().regex(MEMBER_NAME), position).meta({
     description:
       'Lists the primary, and each standby that has every acknowledged commit. Each member name maps to the WAL ' +
       'position at which the member was added to this list.',
@@ -45,18 +54,21 @@ const json = z.object({
     description:
       'The earlier system identifiers, oldest first. Omitted until a major upgrade. With this field, the record has format 2.',
   }),
-  unproven: z
+  unproven: z.array(range).readonly().optional().meta({
+    description:
+      'The last promotions of members that had restarted, and so may have lost WAL. Data of these timelines is not rewound if it has commits that the primary lacks. Omitted if there is none.',
+  }),
+  tails: z
     .array(
-      z.object({
-        first: timeline('The timeline of the former primary.'),
-        last: timeline('The highest timeline before that of its successor.'),
+      range.extend({
+        fork: position.meta({ description: 'Where the timeline of the successor begins.' }),
+        received: position.meta({ description: 'How far the successor had received WAL.' }),
       }),
     )
-    .readonly()
     .optional()
     .meta({
       description:
-        'The last promotions of members that had restarted, and so may have lost WAL. Data of these timelines is not rewound if it has commits that the primary lacks. Omitted if there is none.',
+        'The last promotions that ended before the received WAL. For a member with a complete record between the two positions, such a promotion counts as `unproven`. Omitted if there is none.',
     }),
   adopted: timeline(
     'Set by `pgcm adopt`: the promotion that ends this timeline does not count as unproven.',
@@ -74,23 +86,31 @@ export const entitlement = new EntitlementRecord(
   'record of who may be promoted',
   64_000,
   z.codec(json, z.custom<Entitlement>(), {
-    decode: ({ claimant, claimed, entitled, former_systems: formerSystems, ...rest }) => ({
+    decode: ({ claimant, claimed, entitled, former_systems: formerSystems, tails, ...rest }) => ({
       ...rest,
+      ...(tails && {
+        tails: tails.map((one) => ({ ...one, fork: parsed(one.fork), received: parsed(one.received) })),
+      }),
       ...(formerSystems && { formerSystems }),
       claim: claimant === '' ? undefined : { member: claimant, timeline: claimed },
-      entitled: new Map(
-        Object.entries(entitled).map(([member, position]) => [member, parsePosition(position) ?? 0n]),
-      ),
+      entitled: new Map(Object.entries(entitled).map(([member, at]) => [member, parsed(at)])),
     }),
-    encode: ({ claim, entitled, formerSystems, ...rest }) => ({
+    encode: ({ claim, entitled, formerSystems, tails, ...rest }) => ({
       ...rest,
+      ...(tails && {
+        tails: tails.map((one) => ({
+          ...one,
+          fork: formatPosition(one.fork),
+          received: formatPosition(one.received),
+        })),
+      }),
       ...(formerSystems && { former_systems: formerSystems }),
       claimant: claim?.member ?? '',
       claimed: claim?.timeline ?? 0,
       entitled: Object.fromEntries(
         [...entitled]
           .sort(([a], [b]) => (a < b ? -1 : 1))
-          .map(([member, position]) => [member, formatPosition(position)]),
+          .map(([member, at]) => [member, formatPosition(at)]),
       ),
     }),
   }),

@@ -62,7 +62,10 @@ export const memberReport = new StoredRecord<MemberReport>(
         'The WAL position of the standby when it last lost contact with the primary, or 0/0 if unknown.',
       ),
       wal_end: position(
-        'While there is no primary: where the WAL of this entitled member ends, or 0/0 if it cannot take over. Omitted until it has read all its WAL, and by earlier builds.',
+        'While there is no primary: where the last complete WAL record of this entitled member ends, or 0/0 if it cannot take over. Omitted until it has read its WAL files, and by earlier builds.',
+      ).optional(),
+      wal_offer: position(
+        'While there is no primary, on a member that cannot take over: how far the next primary can fetch WAL from it, or 0/0. Omitted until another member reports `wal_end`, and by earlier builds.',
       ).optional(),
       kept_commits: text(
         400,
@@ -232,6 +235,7 @@ export const memberReport = new StoredRecord<MemberReport>(
     }),
     'job',
     'walEnd',
+    'walOffer',
     'keptCommits',
     'stoppedCopy',
     'badPage',

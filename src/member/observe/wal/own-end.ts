@@ -1,0 +1,101 @@
+import type { MemberReport } from '../../../domain/cluster/coordination.js';
+import type { Entitlement } from '../../../domain/replication/entitlement.js';
+import type { MemberWal } from '../../../domain/replication/own-wal.js';
+import { BackgroundJob } from '../../../util/tasks/background-job.js';
+import { withLinkedSignal } from '../../../util/time/deadline.js';
+import type { SharedState } from '../../shared.js';
+
+export interface OwnEndOptions {
+  readonly member: string;
+  readonly shared: Pick<SharedState, 'report'>;
+  readonly wal: Pick<MemberWal, 'endOf' | 'offer'>;
+  readonly onChange: () => void;
+}
+
+/** A PostgreSQL in recovery. If it accepts no connections, it tells no positions. */
+export interface Replay {
+  /** See `Server.run`. */
+  readonly run: string | undefined;
+  /** Whether it has got to the end of the files with which it started. */
+  readonly hasReadAll: boolean;
+  /** How far it has received or replayed WAL. This may be in the middle of a record. */
+  readonly position: bigint | undefined;
+  readonly replayed: bigint | undefined;
+}
+
+export interface WalHolder {
+  readonly replay: Replay | undefined;
+  /** Whether it could take the role if it were entitled, at least after its replay. */
+  readonly couldServe: boolean;
+  /** False if its WAL may not be the cluster's. */
+  readonly mayOffer: boolean;
+}
+
+export type WalFigures = Pick<MemberReport, 'walEnd' | 'walOffer'>;
+
+/** Finds this member's last complete record while there is no primary. It reads the files, and waits for no replay. */
+export class OwnEnd {
+  readonly #options: OwnEndOptions;
+  readonly #reading = new BackgroundJob();
+  #read: { readonly key: string; readonly end: bigint | undefined } | undefined;
+
+  constructor(options: OwnEndOptions) {
+    this.#options = options;
+  }
+
+  /** Call this while there is a primary. */
+  forget(): void {
+    this.#read = undefined;
+    void this.#reading.end();
+  }
+
+  look(record: Entitlement, holder: WalHolder, signal: AbortSignal): WalFigures {
+    const { replay, couldServe } = holder;
+    if (!record.entitled.has(this.#options.member)) return { walOffer: this.#offer(record, holder, signal) };
+    if (replay === undefined) return {};
+    if (couldServe) return { walEnd: this.#end(record, replay, signal) };
+    return { walEnd: 0n, walOffer: this.#offer(record, holder, signal) };
+  }
+
+  #end({ timeline, highest }: Entitlement, replay: Replay, signal: AbortSignal): bigint | undefined {
+    const { run, hasReadAll, position, replayed = position } = replay;
+    const known = hasReadAll ? position : undefined;
+    // After a claim, the position may include the WAL of a promotion that has failed.
+    if (known !== undefined && known === replayed && highest === timeline) return known;
+    return this.#readOnce(['end', run, timeline, hasReadAll, known, known === replayed], signal, (on) =>
+      this.#options.wal.endOf(timeline, replayed, on).catch(() => known),
+    );
+  }
+
+  #offer(record: Entitlement, { replay, mayOffer }: WalHolder, signal: AbortSignal): bigint | undefined {
+    const { shared, wal } = this.#options;
+    // In an ordinary failover, nobody compares. Reading and reporting would only compete with the promotion.
+    if (![...record.entitled.keys()].some((name) => shared.report(name)?.walEnd)) return undefined;
+    if (replay === undefined || !mayOffer) return 0n;
+    const { run, hasReadAll, position } = replay;
+    // A server that accepts no connections sends no WAL either.
+    if (hasReadAll && position === undefined) return 0n;
+    return this.#readOnce(['offer', run, record.timeline], signal, (on) =>
+      wal.offer(record.timeline, position, on).catch(() => 0n),
+    );
+  }
+
+  /** @returns undefined until `read` has ended for these inputs */
+  #readOnce(
+    inputs: readonly (string | number | bigint | boolean | undefined)[],
+    signal: AbortSignal,
+    read: (signal: AbortSignal) => Promise<bigint | undefined>,
+  ): bigint | undefined {
+    const key = inputs.join();
+    if (this.#read?.key === key) return this.#read.end;
+    this.#reading.start(
+      (ended) => withLinkedSignal(signal, ended, read),
+      (end, wasAborted) => {
+        if (wasAborted || signal.aborted) return;
+        this.#read = { key, end };
+        this.#options.onChange();
+      },
+    );
+    return undefined;
+  }
+}

@@ -1,0 +1,102 @@
+import type { Entitlement } from '../../../domain/replication/entitlement.js';
+import type { LocalAnswer } from '../../../domain/replication/local-role.js';
+import { describeKept, type KeptCommits } from '../../../domain/replication/lost-wal.js';
+import type { MemberWal } from '../../../domain/replication/own-wal.js';
+import type { Server } from '../../../domain/server.js';
+import type { SharedState } from '../../shared.js';
+import type { LocalView } from '../local-view.js';
+import { WalContest } from './contest.js';
+import { OwnCommits } from './own-commits.js';
+import type { Replay } from './own-end.js';
+import { WalProof } from './proof.js';
+
+export interface WalWatchOptions {
+  readonly member: string;
+  readonly shared: SharedState;
+  readonly server: Pick<Server, 'run' | 'hasWal'>;
+  readonly wal: MemberWal;
+  readonly onChange: () => void;
+}
+
+export interface WalSighting {
+  readonly record: Entitlement | undefined;
+  readonly local: LocalView;
+  readonly answer: LocalAnswer | undefined;
+  /** See `ServerState`. */
+  readonly isGuarded: boolean;
+  /** Whether this member must not be promoted, whatever WAL it has. */
+  readonly isBarred: boolean;
+  readonly isConfirmed: boolean;
+  readonly isUpgrading: boolean;
+  /** See `ContestEntry`. */
+  readonly missesPrimary: boolean;
+}
+
+export interface WalStanding {
+  /** See `View`. */
+  readonly isPromotable: boolean;
+  readonly kept: KeptCommits | undefined;
+  readonly advice: string | undefined;
+  readonly local: Pick<LocalView, 'walEnd' | 'walOffer' | 'donor' | 'keptCommits' | 'mayLackWal'>;
+}
+
+/** Finds out whether this member's WAL allows its promotion, and what it tells the others about that WAL. */
+export class WalWatch {
+  readonly proof: WalProof;
+  readonly commits: OwnCommits;
+  readonly #options: WalWatchOptions;
+  readonly #contest: WalContest;
+
+  constructor(options: WalWatchOptions) {
+    this.#options = options;
+    this.proof = new WalProof(options);
+    this.commits = new OwnCommits(options.wal);
+    this.#contest = new WalContest(options);
+  }
+
+  async look(sighting: WalSighting, signal: AbortSignal): Promise<WalStanding> {
+    const { shared, server } = this.#options;
+    const { record, local, answer, isGuarded, isBarred, isUpgrading, missesPrimary } = sighting;
+    const isEligible = !isBarred && isGuarded && (await this.#hasReachedEntry(sighting, signal));
+    const run = isUpgrading ? undefined : server.run;
+    if (isUpgrading) this.proof.expectStop();
+    const isConfirmed = sighting.isConfirmed && answer !== undefined;
+    await this.proof.see({ run, position: answer?.position, isConfirmed, streams: local.streams });
+    const kept = await this.commits.kept();
+
+    const replay = replayOf(run, sighting);
+    // If pgcm has not started this PostgreSQL, it is about to restart it.
+    const mayBecomeEligible = !isGuarded || (!isBarred && replay?.hasReadAll === false);
+    const couldServe = (isEligible || mayBecomeEligible) && !shared.own.maintenance;
+    const mayOffer = missesPrimary && kept === undefined && !(await this.commits.isEarlierData());
+    const entry = { replay, couldServe, mayOffer, missesPrimary };
+    const { awaited, donor, ...figures } = this.#contest.look(record, entry, signal);
+
+    const mayLackWal = isEligible && !this.proof.isProven && awaited !== undefined;
+    const keptCommits = describeKept(kept);
+    return {
+      isPromotable: isEligible && !mayLackWal,
+      kept,
+      advice: keptCommits ?? (mayLackWal && missesPrimary ? awaited : undefined),
+      local: { ...figures, keptCommits, mayLackWal, donor: mayLackWal ? donor : undefined },
+    };
+  }
+
+  /**
+   * The record lists each entitled member with a WAL position. A member whose disk was restored from a backup can be
+   * behind that position, and lack acknowledged commits.
+   */
+  async #hasReachedEntry({ record, local, answer }: WalSighting, signal: AbortSignal): Promise<boolean> {
+    const position = record?.entitled.get(this.#options.member);
+    if (position === undefined) return false;
+    if (local.recovery === 'waits') return this.#options.server.hasWal(position, signal);
+    return answer?.inRecovery === true && answer.position >= position;
+  }
+}
+
+function replayOf(run: string | undefined, { local, answer }: WalSighting): Replay | undefined {
+  const { recovery = 'none' } = local;
+  if (answer === undefined && recovery === 'none') return undefined;
+  const hasReadAll = answer === undefined ? recovery === 'waits' : answer.readsOwnWal !== true;
+  return { run, hasReadAll, position: answer?.position, replayed: answer?.replayed };
+}

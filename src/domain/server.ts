@@ -3,6 +3,7 @@ import { PgcmError } from './errors.js';
 import type { Milliseconds } from './time.js';
 import type { ReplacePermit } from './permits/member-data.js';
 import type { WalTail } from './replication/entitlement.js';
+import type { TimelineSwitch } from './replication/wal-position.js';
 import type { ServerProcess } from './checks/server-access.js';
 
 /** A running PostgreSQL server on another host, from which this member copies data or streams WAL. */
@@ -253,8 +254,12 @@ export interface Server {
    */
   start(from: Upstream | undefined, signal: AbortSignal, isSealed?: boolean): Promise<void>;
 
-  /** Makes this running standby stream from another member, without a restart. */
-  follow(from: Upstream, signal: AbortSignal): Promise<void>;
+  /**
+   * Makes this running standby stream from another member, without a restart.
+   * @param ownEnd the end of the local WAL, if `from` is not the primary
+   * @throws PgcmError `conflict` if that member's stream would change the WAL before `ownEnd`
+   */
+  follow(from: Upstream, signal: AbortSignal, ownEnd?: TimelineSwitch): Promise<void>;
 
   /**
    * Opens a spare connection to PostgreSQL, if none is open yet. Does not wait for the login. A later `promote` uses

@@ -4,6 +4,8 @@ import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { LocalRoleReader } from '../../src/adapters/postgres/client/local-role.js';
 import { compareReplay } from '../../src/adapters/postgres/data/compare.js';
+import { silentLog } from '../../src/domain/log.js';
+import { PostgresServer } from '../../src/adapters/postgres/server.js';
 import { parsePosition } from '../../src/domain/replication/wal-position.js';
 import { ownWal } from '../../src/operations/recovery/own-wal.js';
 import { eventually } from '../support/eventually.js';
@@ -81,16 +83,19 @@ describe("what a member's files say about its WAL", () => {
     const wal = ownWal(next.options);
     await next.catchesUpWith(old);
     const timeline = await wal.timeline(never);
+    await old.ask('ALTER SYSTEM SET wal_keep_size = 500');
+    await old.ask('SELECT pg_reload_conf()');
     await next.ask('SELECT pg_wal_replay_pause()');
     const sector = await nextSector(old);
     await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
+    await old.ask('SELECT pg_switch_wal()');
     await old.end();
     const received = await positionOn(next, 'pg_last_wal_receive_lsn');
     const replayed = await positionOn(next, 'pg_last_wal_replay_lsn');
     assert.ok(replayed < received);
     const figures = () =>
       Promise.all([
-        wal.endOf(timeline, replayed, never),
+        wal.reachOf(timeline, replayed, never),
         wal.endOf(timeline, undefined, never),
         wal.offer(timeline, received, never),
       ]);
@@ -98,15 +103,31 @@ describe("what a member's files say about its WAL", () => {
     assert.equal(await wal.offer(timeline + 1, received, never), 0n);
 
     spoil(next.options.dataDirectory, sector);
-    const [end, fromCheckpoint, offer] = await figures();
+    const [reach, end, offer] = await figures();
     assert.ok(end < received - 10_000n);
-    assert.deepEqual([fromCheckpoint, offer], [end, 0n]);
+    assert.deepEqual([reach, offer], [received, 0n]);
     const hasRecordUpTo = (position: bigint) =>
       ownWal(old.options).hasRecordIn(
         { first: timeline, last: timeline, fork: end, received: position },
         never,
       );
     assert.deepEqual([await hasRecordUpTo(end + 16n), await hasRecordUpTo(received)], [false, true]);
+  });
+
+  it('follows no donor whose stream would overwrite its own WAL with other bytes', async () => {
+    const { old, next } = await members.startPair();
+    const sector = await nextSector(old);
+    await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
+    await next.catchesUpWith(old);
+    await disconnect(next);
+    await old.ask('INSERT INTO t VALUES (0)');
+    const timeline = await ownWal(next.options).timeline(never);
+    const end = { timeline, position: await positionOn(next, 'pg_last_wal_replay_lsn') };
+    const server = new PostgresServer(next.options, silentLog);
+    await server.follow(old.upstream, never, end);
+    await next.catchesUpWith(old);
+    spoil(old.options.dataDirectory, sector);
+    await assert.rejects(server.follow(old.upstream, never, end), /does not fetch the longer WAL/);
   });
 
   it('doubts earlier data that was written without a promotion, but not a snapshot of the primary', async () => {

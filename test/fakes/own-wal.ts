@@ -30,6 +30,7 @@ export class FakeOwnWal implements MemberWal {
   hasRestoreCommand = () => answer(this.restoreCommand);
   timeline = () => answer(this.newest);
   endOf = () => answer(this.end);
+  reachOf = () => answer(this.end);
   offer = () => answer(this.offered);
   hasRecordIn = () => answer(this.hasRecordInTail);
   flushedOn = () => answer(this.flushed);

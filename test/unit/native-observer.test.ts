@@ -607,6 +607,14 @@ describe('a member whose disk may have lost WAL', () => {
     assert.equal(await after(host), 'lost');
   });
 
+  it('does not count the time in which its own PostgreSQL was kept stopped', async () => {
+    const host = await restarted('pg01');
+    host.state = stopped;
+    await after(host, 60_000);
+    host.state = running;
+    assert.deepEqual([await after(host, 29_000), await after(host)], ['restarted', 'lost']);
+  });
+
   it('waits for nobody if it alone is entitled', async () => {
     const host = await restarted('pg01');
     host.writes({ ...record, entitled: new Map([['pg01', 0x100n]]) });
@@ -719,7 +727,7 @@ describe('a member whose disk may have lost WAL', () => {
       host.postgres.close();
       hears(host, { pg03: { walOffer: 0x300n } });
       assert.equal(await after(host, 20_000), 'fetch');
-      assert.equal((await host.look()).donor, 'pg03');
+      assert.deepEqual((await host.look()).donor, { name: 'pg03', after: { timeline: 3, position: 0x200n } });
       host.observer.stream.follows = host.shared.upstream('pg03');
       const stream = { receives: true, received: 3, sender: { host: third.address, port: third.port } };
       host.role = at(0x280n, stream);
@@ -783,16 +791,18 @@ describe('a member whose disk may have lost WAL', () => {
 
     it('that member offers its WAL when a candidate compares, unless it keeps commits', async () => {
       for (const [note, expected] of [
-        [undefined, 0x200n],
-        [{ ...commits(3), isGivenUp: false }, 0n],
+        [undefined, [0x1f0n, 0x200n]],
+        [{ ...commits(3), isGivenUp: false }, [0n, 0n]],
       ] as const) {
         const host = await restarted('pg03');
         const offer = async () => after(host).then(async () => (await host.look()).walOffer);
-        [host.files.offered, host.files.note] = [0x200n, note];
+        [host.files.offered, host.files.note] = [0x1f0n, note];
         hears(host, { pg01: {} });
         assert.equal(await offer(), undefined);
         hears(host, { pg01: { walEnd: 0x180n } });
-        assert.equal(await offer(), expected);
+        assert.equal(await offer(), expected[0]);
+        hears(host, { pg01: { walEnd: 0x200n } });
+        assert.equal(await offer(), expected[1]);
       }
     });
   });

@@ -132,7 +132,11 @@ it('a standby with a backlog leaves the role to a restarted primary, until it ha
     return member.did.splice(0);
   };
   assert.deepEqual(scoresAfter({ primary: 'works', isPromotable: true, hasBacklog: true }), []);
-  assert.deepEqual(scoresAfter({ primary: 'lost' }), ['score -INFINITY']);
+  // A primary that Pacemaker has demoted reports no problem.
+  assert.deepEqual(scoresAfter({ primary: 'lost' }), []);
+  member.shared['report'] = () => ({ problem: 'PostgreSQL of pg01 has died' });
+  assert.deepEqual(scoresAfter({}), ['score -INFINITY']);
+  member.shared['report'] = () => ({ state: 'standby' });
   assert.deepEqual(scoresAfter({}), []);
   assert.deepEqual(scoresAfter({ hasBacklog: false }), ['score 100']);
 });

@@ -16,6 +16,7 @@ import type {
   Upstream,
   WalFetch,
 } from '../../domain/server.js';
+import type { TimelineSwitch } from '../../domain/replication/wal-position.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
@@ -31,6 +32,7 @@ import { create, prepareRunning } from './data/create.js';
 import { isEmpty } from './disk/layout.js';
 import { firstCheckpoint } from './promotion/first-checkpoint.js';
 import { readFitness } from './promotion/fitness.js';
+import { requireSameWal } from './promotion/donor.js';
 import { follow } from './promotion/follow.js';
 import { capWalTimeouts, keepSettings } from './settings/keep-settings.js';
 import { LocalOldPrimary } from './promotion/old-primary.js';
@@ -338,7 +340,8 @@ export class PostgresServer implements Server {
     }
   }
 
-  follow(from: Upstream, signal: AbortSignal): Promise<void> {
+  async follow(from: Upstream, signal: AbortSignal, ownEnd?: TimelineSwitch): Promise<void> {
+    if (ownEnd !== undefined) await requireSameWal(this.#options, from, ownEnd, signal);
     return this.archive.during(() => follow(this.#options, from, this.#log, signal));
   }
 

@@ -10,9 +10,12 @@ export interface MemberWal {
 
   /**
    * Where the last complete record ends, without those of any later timeline. Like a replay, this stops at damage.
-   * @param replayed how far PostgreSQL has got. Without it, all WAL since the last checkpoint is read.
+   * @param position where the replay has ended. Without it, the WAL is read, which can take long.
    */
-  endOf(timeline: number, replayed: bigint | undefined, signal: AbortSignal): Promise<bigint>;
+  endOf(timeline: number, position: bigint | undefined, signal: AbortSignal): Promise<bigint>;
+
+  /** The same during a replay. This reads only the last WAL, so the replay may still end at earlier damage. */
+  reachOf(timeline: number, replayed: bigint | undefined, signal: AbortSignal): Promise<bigint>;
 
   /**
    * How far another member can stream this timeline from here. It is 0 if the data is on another timeline, or if

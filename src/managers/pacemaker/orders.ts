@@ -108,7 +108,8 @@ export class AgentOrders implements Director {
       hasOwnChanges,
     });
     this.#isPromotable = view.isPromotable;
-    this.#hasBacklog = decision.name === BACKLOG;
+    // After a demotion, this member may be the target of a switchover, and must keep its score.
+    this.#hasBacklog = decision.name === BACKLOG && (this.#hasBacklog || this.#hasPrimaryCrashed);
     const mustStart = isDown(view.local);
     if (decision.action === 'repair' || decision.action === 'restart') this.#mayStart = true;
     else if (view.local === 'standby' || view.local === 'primary') this.#mayStart = false;
@@ -150,6 +151,11 @@ export class AgentOrders implements Director {
     });
     this.#hadBacklog = this.#hasBacklog;
     if (rating !== undefined) scores.follow(rating);
+  }
+
+  get #hasPrimaryCrashed(): boolean {
+    const { shared } = this.#parts ?? {};
+    return shared?.report(shared.trusted?.primary ?? '')?.problem !== undefined;
   }
 
   /** Whether this member was the last primary, and a standby is eligible to replace it. */

@@ -23,7 +23,7 @@ export interface ScoreSituation {
   readonly comesBack: boolean;
   /** True if this member was the most recent primary, and a standby is eligible to replace it. */
   readonly hasSuccessor: boolean;
-  /** True while the primary is lost, and this standby replays a large backlog. See `View.hasBacklog`. */
+  /** True while this standby replays a large backlog after a crash of the primary. See `View.hasBacklog`. */
   readonly hasBacklog?: boolean;
 }
 

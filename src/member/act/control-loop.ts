@@ -49,6 +49,9 @@ const PLAIN_STOPS: readonly Action[] = ['stop', 'hand-over'];
 /** After these actions, PostgreSQL may be stopped without a crash, and start again on the same data. */
 const OWN_STOPS: readonly Action[] = [...PLAIN_STOPS, 'restart', 'promote'];
 
+/** If the primary is lost during one of these, nobody should wait for this member's WAL. */
+const LONG_ACTIONS: readonly Action[] = ['copy', 'repair', 'rebuild', 'settle'];
+
 const GIVING_UP: DecisionName = 'giving-up';
 
 /** These actions stop a standby that still works, so its readers can leave first. */
@@ -202,11 +205,12 @@ export class ControlLoop implements Service {
 
   async #runIteration(signal: AbortSignal): Promise<Action> {
     const { director, log, shared, settings, readers } = this.#options;
-    const { view, local } = await this.#look(signal);
-    await this.#deaths.note(local.state, signal);
-    await this.#progress.seeReplay(local);
+    const { view, local: seen } = await this.#look(signal);
+    await this.#deaths.note(seen.state, signal);
+    await this.#progress.seeReplay(seen);
     const decision = director === undefined ? decide(view) : director.decide(view);
-    const { name, action, why: reason } = this.#data.restrain(decision, local);
+    const { name, action, why: reason } = this.#data.restrain(decision, seen);
+    const local = LONG_ACTIONS.includes(action) ? { ...seen, walOffer: 0n } : seen;
     if (view.isConfirmed) this.#gaveUp = name === GIVING_UP;
     const noRoom = local.streams ? undefined : this.#data.noRoom?.message;
     const advice = noRoom ?? local.advice ?? this.#deaths.recent;
@@ -313,8 +317,8 @@ export class ControlLoop implements Service {
         await withHeartbeat(this.#options.onIteration, this.#options.upgrading?.settle(signal));
         return;
       case 'follow': {
-        const from = upstreamOf(shared, local.donor ?? primary);
-        await server.follow(from, signal);
+        const from = upstreamOf(shared, local.donor?.name ?? primary);
+        await server.follow(from, signal, local.donor?.after);
         observer.stream.follows = from;
         return;
       }

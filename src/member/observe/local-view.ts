@@ -1,4 +1,5 @@
 import type { Recovery } from '../../domain/server.js';
+import type { TimelineSwitch } from '../../domain/replication/wal-position.js';
 import type { View } from '../decide/decide.js';
 import type { Exposure } from '../../domain/server.js';
 
@@ -35,8 +36,8 @@ export interface LocalView {
   readonly badPage?: string | undefined;
   /** See `View`. */
   readonly mayLackWal?: boolean;
-  /** The member whose WAL this one fetches before its promotion. */
-  readonly donor?: string | undefined;
+  /** The member whose WAL this one fetches before its promotion, and where its own WAL ends. */
+  readonly donor?: { readonly name: string; readonly after: TimelineSwitch } | undefined;
   readonly progress?: string | undefined;
   readonly isPromoting?: boolean;
 }

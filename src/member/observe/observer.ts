@@ -205,7 +205,7 @@ export class Observer {
       stream: wal.kept === undefined ? this.stream.look(local, record, primary, signal) : 'differs',
       isPromotable: wal.isPromotable,
       ...(mayLackWal === true && { mayLackWal }),
-      ...(donor !== undefined && donor !== this.stream.follows?.name && { hasNewDonor: true }),
+      ...(donor !== undefined && donor.name !== this.stream.follows?.name && { hasNewDonor: true }),
       ...(keptCommits !== undefined && { keepsCommits: true }),
       ...(this.#backlog.isShrinking(local.position, local.replayed, monotonic()) && { hasBacklog: true }),
       needsRestart: fitness.needsRestart === true,

@@ -30,6 +30,7 @@ export function ownWal(options: ServerOptions): MemberWal {
   return {
     timeline: async (signal) => (await WalFiles.open(options, signal)).timeline,
     endOf: (...args) => endOf(options, ...args),
+    reachOf: (...args) => reachOf(options, ...args),
     offer: (...args) => offer(options, ...args),
     hasRecordIn: (...args) => hasRecordIn(options, ...args),
     flushedOn: (primary, timeline, signal) => readFlushed(options, primary, timeline, signal),
@@ -47,12 +48,30 @@ export function ownWal(options: ServerOptions): MemberWal {
 async function endOf(
   options: ServerOptions,
   timeline: number,
+  position: bigint | undefined,
+  signal: AbortSignal,
+): Promise<bigint> {
+  const wal = await WalFiles.open(options, signal);
+  if (wal.timeline > timeline) return passedAt(wal.lineage, timeline);
+  return position ?? (await wal.endOfReplay(signal)).end;
+}
+
+async function reachOf(
+  options: ServerOptions,
+  timeline: number,
   replayed: bigint | undefined,
   signal: AbortSignal,
 ): Promise<bigint> {
   const wal = await WalFiles.open(options, signal);
   if (wal.timeline > timeline) return passedAt(wal.lineage, timeline);
-  return (await readBesideReplay(options, wal, replayed, { signal })).end;
+  const from = replayed ?? wal.control.redo;
+  const { last } = await wal.span();
+  // The last record can be longer than a segment.
+  for (let back = 0n; last - back > from; back = 2n * back + wal.size) {
+    const { end, lastRecord } = await wal.ending(last - back, { signal, mayStartInRecord: true });
+    if (lastRecord !== undefined) return end;
+  }
+  return (await readBesideReplay(options, wal, from, { signal })).end;
 }
 
 async function offer(

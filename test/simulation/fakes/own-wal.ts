@@ -7,9 +7,12 @@ import { positionOf, type WalRecord } from './postgres.js';
 export function ownWalOf(own: Installation, login: Login): MemberWal {
   const upTo = (timeline: number): readonly WalRecord[] =>
     own.data?.wal.filter((record) => record.timeline <= timeline) ?? [];
+  const endOf = (timeline: number) =>
+    login.world.current.sleep(20).then(() => positionOf(upTo(timeline).length));
   return {
     timeline: () => Promise.resolve(own.data?.last.timeline ?? 0),
-    endOf: (timeline) => login.world.current.sleep(20).then(() => positionOf(upTo(timeline).length)),
+    endOf,
+    reachOf: endOf,
     async offer(timeline) {
       await login.world.current.sleep(20);
       return own.data?.last.timeline === timeline ? positionOf(own.data.last.end) : 0n;

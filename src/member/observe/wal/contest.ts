@@ -6,7 +6,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { awaitedRivals, donorAmong, HEARING_LIMIT, type Contender, type Rival } from '../../decide/rivals.js';
 import type { SharedState } from '../../shared.js';
-import { UNKNOWN } from '../local-view.js';
+import { UNKNOWN, type LocalView } from '../local-view.js';
 import { OwnEnd, type OwnEndOptions, type WalFigures, type WalHolder } from './own-end.js';
 
 export interface WalContestOptions extends OwnEndOptions {
@@ -22,7 +22,7 @@ export interface ContestStanding extends WalFigures {
   /** For whom this member must wait if it may have lost WAL, as a text. Undefined if for nobody. */
   readonly awaited?: string | undefined;
   /** The member whose WAL it must then fetch. */
-  readonly donor?: string | undefined;
+  readonly donor?: LocalView['donor'];
 }
 
 /** A sound start interrupts its reports of progress only between its steps. A member with more stretches keeps crashing, and beginning again. */
@@ -66,30 +66,34 @@ export class WalContest {
       wasPrimary: record.primary === member,
       quiet: this.#quiet(member, [record.timeline, figures.walEnd], shared.report(member)?.progress),
     };
-    const awaited = awaitedRivals(own, this.#rivals(record, own));
+    const awaited = awaitedRivals(own, this.#rivals(record, own, entry.replay !== undefined));
+    const donor = donorAmong(own, awaited);
+    const after = { timeline: record.timeline, position: own.walEnd ?? 0n };
     return {
       ...figures,
       awaited: awaited.map((one) => describe(one, own)).join('. ') || undefined,
-      donor: donorAmong(own, awaited)?.name,
+      donor: donor && { name: donor.name, after },
     };
   }
 
-  #rivals(record: Entitlement, own: Contender): readonly Rival[] {
+  #rivals(record: Entitlement, own: Contender, runs: boolean): readonly Rival[] {
     const { member, shared } = this.#options;
     const { entitled, timeline, adopted } = record;
+    // `pgcm adopt` gives up the commits of the others. After a failed promotion, the data may have left the timeline.
+    const mayFetch = adopted !== timeline && shared.failedClaims(member) === 0;
     const listed = (shared.coordination?.members ?? []).map(({ name }) => name);
     return [...new Set([...entitled.keys(), ...listed])].flatMap((name): readonly Rival[] => {
       if (name === member || shared.failedClaims(name) >= MOST_FAILED_CLAIMS) return [];
       const report = shared.report(name);
       const { walEnd, walOffer } = report?.record === timeline ? report : {};
       if (entitled.has(name) && walEnd !== 0n) {
-        const quiet = this.#quiet(name, [timeline, walEnd], report?.progress);
+        // Whatever has kept PostgreSQL stopped here, such as maintenance, may have done so there too.
+        const quiet = this.#quiet(name, [timeline, walEnd, runs], report?.progress);
         return [{ name, kind: 'candidate', walEnd, quiet }];
       }
-      // With `pgcm adopt`, an administrator has given up the commits of the others.
-      if (adopted === timeline || (walOffer === undefined && !this.#willOffer(report))) return [];
-      // A donor reads its files only when a candidate has reported.
-      const news = [timeline, walOffer, own.walEnd !== undefined];
+      if (!mayFetch || (walOffer === undefined && !this.#willOffer(report))) return [];
+      // A donor reads its files only when the figure of a candidate calls for it.
+      const news = [timeline, walOffer, own.walEnd];
       return [{ name, kind: 'donor', walEnd: walOffer, quiet: this.#quiet(name, news, report?.progress) }];
     });
   }

@@ -8,7 +8,7 @@ import type { SharedState } from '../../shared.js';
 export interface OwnEndOptions {
   readonly member: string;
   readonly shared: Pick<SharedState, 'report'>;
-  readonly wal: Pick<MemberWal, 'endOf' | 'offer'>;
+  readonly wal: Pick<MemberWal, 'endOf' | 'reachOf' | 'offer'>;
   readonly onChange: () => void;
 }
 
@@ -58,23 +58,28 @@ export class OwnEnd {
   }
 
   #end({ timeline, highest }: Entitlement, replay: Replay, signal: AbortSignal): bigint | undefined {
+    const { wal } = this.#options;
     const { run, hasReadAll, position, replayed = position } = replay;
     const known = hasReadAll ? position : undefined;
+    const isFinal = hasReadAll && position === replayed;
     // After a claim, the position may include the WAL of a promotion that has failed.
-    if (known !== undefined && known === replayed && highest === timeline) return known;
-    return this.#readOnce(['end', run, timeline, hasReadAll, known, known === replayed], signal, (on) =>
-      this.#options.wal.endOf(timeline, replayed, on).catch(() => known),
+    if (isFinal && known !== undefined && highest === timeline) return known;
+    return this.#readOnce(['end', run, timeline, isFinal, known], signal, (on) =>
+      (isFinal ? wal.endOf(timeline, known, on) : wal.reachOf(timeline, replayed, on)).catch(() => known),
     );
   }
 
   #offer(record: Entitlement, { replay, mayOffer }: WalHolder, signal: AbortSignal): bigint | undefined {
     const { shared, wal } = this.#options;
+    const ends = [...record.entitled.keys()].map((name) => shared.report(name)?.walEnd ?? 0n);
     // In an ordinary failover, nobody compares. Reading and reporting would only compete with the promotion.
-    if (![...record.entitled.keys()].some((name) => shared.report(name)?.walEnd)) return undefined;
+    if (ends.every((end) => end === 0n)) return undefined;
     if (replay === undefined || !mayOffer) return 0n;
     const { run, hasReadAll, position } = replay;
     // A server that accepts no connections sends no WAL either.
     if (hasReadAll && position === undefined) return 0n;
+    // Nobody fetches from a member that is behind, so its WAL needs no check until a candidate lowers its figure.
+    if (hasReadAll && ends.some((end) => end >= (position ?? 0n))) return position;
     return this.#readOnce(['offer', run, record.timeline], signal, (on) =>
       wal.offer(record.timeline, position, on).catch(() => 0n),
     );

@@ -12,7 +12,7 @@ import type { SharedState } from './shared.js';
 export interface DirectedParts {
   readonly loop: Service;
   readonly observer: Observer;
-  readonly logins: Pick<LoginCheck, 'waitingSince'>;
+  readonly logins: Pick<LoginCheck, 'waitingSince' | 'fault'>;
   readonly shared: SharedState;
   readonly server: Server;
   readonly promotion: PromotionOptions;

@@ -54,6 +54,12 @@ function readEffort(pid: number): Effort | undefined {
   };
 }
 
+/** Names the wait for a disk in which this process is. The name changes whenever the process has woken up. */
+export function diskWaitOf(pid: number): string | undefined {
+  const effort = readEffort(pid);
+  return effort?.state === 'D' ? `${pid} ${effort.waits}` : undefined;
+}
+
 /** A process and all its descendants. */
 export function familyOf(pid: number): readonly number[] {
   return [pid, ...childrenOf(pid).flatMap(familyOf)];
@@ -76,7 +82,7 @@ export function statOf(pid: number): readonly string[] | undefined {
 }
 
 /** Empty if the process has exited, or if only its owner may read the file. */
-function procFile(pid: number, name: string): string {
+export function procFile(pid: number, name: string): string {
   try {
     return readFileSync(`/proc/${pid}/${name}`, 'utf8');
   } catch {

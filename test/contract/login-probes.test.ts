@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { chmodSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
@@ -113,12 +114,114 @@ describe('new connections to the local PostgreSQL', () => {
     });
   }
 
+  async function set(name: string, value: string): Promise<void> {
+    await member.ask(`ALTER SYSTEM SET ${name} = '${value}'`);
+    await member.ask('SELECT pg_reload_conf()');
+    await eventually(async () => (await member.ask(`SHOW ${name}`)) === value);
+  }
+  const showTitles = (value: string): Promise<void> => set('update_process_title', value);
+  const postmasterPid = (): number => processesAt(member.options.local)[0]?.pid ?? assert.fail();
+
+  for (const catalog of ['pg_db_role_setting', 'pg_authid', 'pg_class']) {
+    it(`without titles, a lock on ${catalog} is recognised although another process stands still`, async () => {
+      await showTitles('off');
+      const reader = new LocalRoleReader(member.options.local, () => undefined);
+      await reader.flush(LONG, never);
+      const other = Connection.start(member.options.local);
+      await other.ready();
+      const bystander = other.backend ?? assert.fail();
+      sendSignal(bystander, 'SIGSTOP');
+      await whileLocked(catalog, async () => {
+        for (let count = 0; count < 4; count += 1) assert.deepEqual(await both(4_000), ['lock', false]);
+        // This question can get stuck in the session that also tests the disk.
+        await reader.catalogLocker(never);
+        await reader.flush(4_000, never);
+      }).finally(() => {
+        sendSignal(bystander, 'SIGCONT');
+        other.destroy();
+        reader.close();
+      });
+      await showTitles('on');
+    });
+  }
+
+  it('without titles, an idle session is no excuse for a frozen postmaster', async () => {
+    await showTitles('off');
+    const idle = Connection.start(member.options.local);
+    await idle.ready();
+    sendSignal(postmasterPid(), 'SIGSTOP');
+    const found = await both(SHORT).finally(() => sendSignal(postmasterPid(), 'SIGCONT'));
+    idle.destroy();
+    await showTitles('on');
+    assert.deepEqual(found, ['stuck', true]);
+  });
+
+  it('a slow login is stuck only if one process has stood still for long', async () => {
+    const walwriter =
+      processesAt(member.options.local).find(({ kind }) => kind === 'walwriter')?.pid ?? assert.fail();
+    await set('pre_auth_delay', '2s');
+    try {
+      setTimeout(() => sendSignal(walwriter, 'SIGSTOP'), 400);
+      // That delay also holds up the process that answers for the postmaster.
+      const answering = Object.assign(new PostgresLoginProbes(member.options.local), {
+        isFrozen: () => Promise.resolve(false),
+      });
+      assert.equal(causeOf(await answering.login(500, never)), 'silent');
+      assert.equal(causeOf(await answering.login(500, never)), 'stuck');
+    } finally {
+      sendSignal(walwriter, 'SIGCONT');
+      await set('pre_auth_delay', '0');
+    }
+  });
+
+  it('a lock that ends the login with an error is no fault of this server', async () => {
+    await member.ask(`ALTER SYSTEM SET lock_timeout = 50`);
+    await member.ask('SELECT pg_reload_conf()');
+    await whileLocked('pg_authid', async () => {
+      const detail = 'canceling statement due to lock timeout';
+      assert.deepEqual(await probes.login(LONG, never), { cause: 'lock', detail });
+    }).finally(() => set('lock_timeout', '0'));
+  });
+
+  it('nor is a full table of locks', async () => {
+    const greedy = Connection.start(member.options.local);
+    await greedy.ready();
+    await assert.rejects(greedy.query('SELECT pg_advisory_lock(n) FROM generate_series(1, 1000000) AS n'));
+    assert.equal(causeOf(await probes.login(LONG, never).finally(() => greedy.destroy())), 'lock-table');
+    await eventually(async () => (await probes.login(LONG, never)) === undefined);
+  });
+
+  it('a file that is damaged, unreadable or missing is no refusal', async () => {
+    const inData = (name: string): string => join(member.options.dataDirectory, name);
+    const [map, base, away] = [inData('global/pg_filenode.map'), inData('base'), inData('away')];
+    const sound = readFileSync(map);
+    for (const [spoil, repair] of [
+      [() => writeFileSync(map, Buffer.alloc(sound.length, 0x55)), () => writeFileSync(map, sound)],
+      [() => writeFileSync(map, ''), () => writeFileSync(map, sound)],
+      [() => chmodSync(map, 0), () => chmodSync(map, 0o600)],
+      [() => renameSync(base, away), () => renameSync(away, base)],
+    ] as const) {
+      spoil();
+      const failure = await probes.login(LONG, never).finally(repair);
+      assert.equal(causeOf(failure), 'faulty', failure?.detail);
+    }
+  });
+
+  it('a postmaster that cannot fork says so, and does not hang', async () => {
+    const prlimit = (...words: string[]): string =>
+      execFileSync('prlimit', [`--pid=${postmasterPid()}`, ...words], { encoding: 'utf8' });
+    const usual = prlimit('--nproc', '--output=SOFT', '--noheadings').trim();
+    prlimit('--nproc=1:');
+    try {
+      assert.deepEqual(await both(LONG), ['exhausted', false]);
+      const error = await member.ask('SELECT').catch((thrown: unknown) => thrown);
+      assert.match((await probes.explain(error, never)).detail ?? '', /^could not fork .*unavailable$/);
+    } finally {
+      prlimit(`--nproc=${usual}:`);
+    }
+  });
+
   it('a lock is no hang even if the titles of the processes do not show it', async () => {
-    const showTitles = async (value: string): Promise<void> => {
-      await member.ask(`ALTER SYSTEM SET update_process_title = ${value}`);
-      await member.ask('SELECT pg_reload_conf()');
-      await eventually(async () => (await member.ask('SHOW update_process_title')) === value);
-    };
     await showTitles('off');
     const kept = new KeptConnection(member.options.local, () => undefined);
     await kept.query('SELECT', never, LONG);

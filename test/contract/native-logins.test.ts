@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
@@ -155,6 +156,69 @@ describe('a native cluster in which nobody can log in to a member', () => {
     await keepsRole(old);
     allow();
     await movesOnlyByForce(old, /refuses pgcm: pg_hba\.conf rejects/);
+  });
+
+  /** @returns a function that repairs the file */
+  function spoilMap({ data }: NativeMember): () => void {
+    const file = join(data, 'global/pg_filenode.map');
+    const sound = readFileSync(file);
+    writeFileSync(file, Buffer.alloc(sound.length, 0x55));
+    return () => writeFileSync(file, sound);
+  }
+
+  const forbidForks = ({ postmaster }: NativeMember): unknown =>
+    execFileSync('prlimit', [`--pid=${postmaster}`, '--nproc=1:']);
+
+  const staysBecause = (member: NativeMember, why: RegExp): Promise<void> =>
+    eventually(async () => why.test((await cluster.report(member))?.unserved ?? ''), { limit });
+
+  it('a primary with a damaged file is replaced, but only by a standby that admits logins', async () => {
+    const [old, next] = await roles();
+    await hasSpareSessions(next);
+    const [repairNext, repairOld] = [spoilMap(next), spoilMap(old)];
+    await staysBecause(old, /because no standby/);
+    await keepsRole(old);
+    const { stdout } = await old.pgcm('status');
+    assert.match(stdout, /cannot begin a session: relation mapping file/);
+    assert.doesNotMatch(stdout, /undo the change/);
+    repairNext();
+    assert.equal(await cluster.primary(old).finally(repairOld), next);
+  });
+
+  it('a primary that cannot fork is replaced, even if its last standby cannot stream any more', async () => {
+    const [old, next] = await roles();
+    const { timeline } = (await cluster.record()) ?? assert.fail();
+    await eventually(async () => (await cluster.report(next))?.admission?.timeline === timeline, { limit });
+    const session = await sessionOn(old);
+    forbidForks(old);
+    await session.query('SELECT pg_terminate_backend(pid) FROM pg_stat_replication');
+    assert.equal(await cluster.primary(old), next);
+  });
+
+  it('if the next primary cannot fork either, only an administrator moves the role again', async () => {
+    const [old] = await roles();
+    forbidForks(old);
+    await staysBecause(old, /the load is the likely cause/);
+    await movesOnlyByForce(old, /could not fork new process/);
+  });
+
+  it('the open sessions of a primary that cannot fork commit after the loss of its standby', async () => {
+    const [primary, standby] = await roles();
+    const { postmaster } = primary;
+    const writer = await sessionOn(primary);
+    forbidForks(primary);
+    await standby.crash();
+    await writer.query(`SELECT pg_logical_emit_message(true, 'test', 'commit')`);
+    sendSignal(postmaster, 'SIGINT');
+    standby.start();
+    await isRestarted(primary, postmaster);
+  });
+
+  it('a primary whose socket is deleted keeps its role, and can still be moved', async () => {
+    const [old] = await roles();
+    rmSync(join(String(await old.ask('SHOW unix_socket_directories')), '.s.PGSQL.5432'));
+    await keepsRole(old);
+    await movesOnlyByForce(old, /no connection to PostgreSQL: .*ENOENT/);
   });
 
   it('a smart shutdown waits for a transaction, but not for pgcm', async () => {

@@ -16,7 +16,7 @@ let disk: MemberDisk;
 beforeEach(() => void (disk = new MemberDisk()));
 afterEach(() => disk.remove());
 
-const BAD_PAGE = `echo 'WARNING:  checksum verification failed in file "./base/5/9", block 3: calculated 1
+const BAD_PAGE = `echo 'WARNING:  checksum verification failed in file "./base/5/9", block 3: calculated 1 but expected 2
 pg_basebackup: error: checksum error occurred' >&2; exit 1`;
 const FULL = 'echo "error: could not write: No space left on device" >&2; exit 1';
 const TOO_LARGE = 'echo "0/1099511627776 kB (0%)" >&2; exec sleep 20';

@@ -32,6 +32,33 @@ it('the loss of the primary or of the network does not count as a failure', () =
     assert.ok(counts(reason), reason);
 });
 
+it('a bad page is named in whatever language the primary speaks', () => {
+  const pageIn = (line: string): string | undefined => {
+    const stderr = `10/20 kB (50%), 0/1 tablespace\n${line}\npg_basebackup: error: checksum error occurred\n`;
+    const error = copyError(pg01, { status: 1, stdout: '', stderr });
+    return error instanceof FailedCopy ? error.badPage : assert.fail(line);
+  };
+  for (const file of ['./base/5/9.1', './global/1262_vm', '/mnt/fast-1/PG_15_202209061/5/9'])
+    for (const line of [
+      `WARNING:  checksum verification failed in file "${file}", block 31: calculated A1 but expected 0`,
+      `WARNUNG:  01000: Prüfsummenüberprüfung fehlgeschlagen in Datei »${file}«, Block 31: berechnet A1, aber erwartet 0`,
+      `ATTENTION:  échec de la vérification de la somme de contrôle dans le fichier « ${file} », bloc 31 : calculé A1, mais attendu 0`,
+      `WARNING:  ファイル"${file}"のブロック31でチェックサム検証が失敗しました: 計算されたチェックサムはA1ですが想定は0です`,
+      `경고:  "${file}" 파일  체크섬 검사 실패(해당 블럭 31): 계산된 체크섬 A1 (기대값 0)`,
+    ])
+      assert.equal(pageIn(line), `checksum verification failed in file "${file}", block 31`, line);
+  for (const line of [
+    'ERROR:  could not read file "./base/5/9": read 512 of 8192',
+    'WARNING:  could not verify checksum in file "./base/5/9", block 3: read buffer size 512 and page size 8192 differ',
+  ])
+    assert.equal(pageIn(line), undefined, line);
+});
+
+it('a translated shutdown of the primary does not count as a failure', () => {
+  const reason = 'FATAL:  57P01: Verbindung wird abgebrochen';
+  assert.ok(!(copyError(pg01, { status: 2, stdout: '', stderr: reason }, reason) instanceof FailedCopy));
+});
+
 it('a cause that returns stops the copy, until the member has streamed an hour later', async () => {
   const attempts = new CopyAttempts();
   const stops = (why: string): boolean => attempts.noteCopy(new FailedCopy(why), '') !== undefined;

@@ -6,9 +6,9 @@ import { observedPostgres } from '../../src/member/api/observed-postgres.js';
 
 const never = new AbortController().signal;
 
-type Given = Partial<{ phase: ServerProcess['phase']; locker: string; isKnown: boolean }>;
+type Given = Partial<{ phase: ServerProcess['phase']; locker: string; isKnown: boolean; login: AccessCause }>;
 
-function shutOut(cause: AccessCause, { phase = 'ready', locker = '', isKnown = false }: Given = {}) {
+function shutOut(cause: AccessCause, { phase = 'ready', locker = '', isKnown = false, login }: Given = {}) {
   const logins: string[] = [];
   const fail = (name: string) => () => {
     logins.push(name);
@@ -17,15 +17,17 @@ function shutOut(cause: AccessCause, { phase = 'ready', locker = '', isKnown = f
   const process = { phase, role: 'primary', system: '7', streams: false } as const;
   const postgres = observedPostgres(new Proxy({} as Postgres, { get: (_, name) => fail(String(name)) }), {
     server: { process: () => Promise.resolve(process), writtenTimeline: () => Promise.resolve(3) },
-    probes: { explain: () => ({ cause }) },
+    probes: { explain: () => Promise.resolve({ cause }) },
     local: { catalogLocker: () => Promise.resolve(locker || undefined) },
-    observer: { access: { process, session: isKnown ? { cause } : undefined, login: undefined } },
+    observer: {
+      access: { process, session: isKnown ? { cause } : undefined, login: login && { cause: login } },
+    },
   });
   return { postgres, logins };
 }
 
 it('a server that shuts pgcm out still shows its role, and the cause', async () => {
-  for (const cause of ['lock', 'full', 'overload', 'refused'] as const) {
+  for (const cause of ['lock', 'full', 'overload', 'refused', 'faulty', 'exhausted'] as const) {
     const { postgres } = shutOut(cause);
     assert.deepEqual(await postgres.probe(never), { inRecovery: false, timeline: 3, takesWrites: true });
     assert.equal((await postgres.inspect(never)).accessCause, cause);
@@ -37,11 +39,23 @@ it('one that hangs or shuts down never seems to take writes', async () => {
   for (const { postgres } of [
     shutOut('stuck', { isKnown: true }),
     shutOut('silent'),
-    shutOut('closed'),
+    shutOut('silent', { login: 'stuck' }),
+    shutOut('closed', { phase: 'starting' }),
     stopping,
   ])
     for (const question of ['state', 'probe', 'inspect'] as const)
       await assert.rejects(postgres[question](never), /no login/);
+});
+
+it('one that runs without an answer fails its health checks, but can be inspected for a forced move', async () => {
+  for (const [{ postgres }, cause] of [
+    [shutOut('closed'), 'closed'],
+    [shutOut('stuck', { login: 'silent' }), 'silent'],
+  ] as const) {
+    for (const question of ['state', 'probe'] as const)
+      await assert.rejects(postgres[question](never), /no login/);
+    assert.equal((await postgres.inspect(never)).accessCause, cause);
+  }
 });
 
 it('a lock that only a session can see is named too', async () => {

@@ -30,7 +30,9 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
   let stops: number;
   let stopping: Promise<void>;
   let observer: { unansweredSince: number | undefined; hasOwnChanges: boolean };
+  let logins: { fault?: DirectedParts['logins']['fault'] };
   beforeEach(async () => {
+    logins = {};
     folder = mkdtempSync(join(tmpdir(), 'pgcm-orders-'));
     [ending, stops, stopping] = [new AbortController(), 0, Promise.resolve()];
     observer = { ...walParts(), unansweredSince: undefined, hasOwnChanges: false };
@@ -57,7 +59,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
       signal.throwIfAborted();
     };
     const parts = {
-      ...{ loop: { name: 'loop', run: untilAborted }, server: { stop }, observer },
+      ...{ loop: { name: 'loop', run: untilAborted }, server: { stop }, observer, logins },
       shared: { trusted: { primary: 'pg01', timeline: 3, entitled: new Map() } },
     };
     running = orders.run(parts as unknown as DirectedParts, ending.signal);
@@ -133,6 +135,14 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
     observer.unansweredSince = monotonic() - 6_000;
     report(silent);
     assert.match(await ask('monitor'), /^1\nPostgreSQL has not answered for 5 s/);
+  });
+
+  it('logins that fail make the monitor fail only once a successor has proved to be better', async () => {
+    report({});
+    for (const kind of ['stays', 'suspected', 'proven'] as const) {
+      logins.fault = { kind, text: 'a bad file', since: 0 };
+      assert.match(await ask('monitor'), kind === 'proven' ? /^9\na bad file/ : /^8\n/);
+    }
   });
 
   // The resource parameter rebuild=no forbids pgcm to replace intact data with a base backup. If pg_rewind fails after

@@ -61,6 +61,7 @@ for (const cause of ['lock', 'full', 'overload', 'refused', 'closed', 'silent', 
     let fails = true;
     const check = new LoginCheck({
       ...{ hang: 10_000, isPrimary: () => true, onChange: () => undefined },
+      comparison: { fault: undefined, see: () => Promise.resolve() },
       probes: {
         login: (_limit, signal) => setTimeout(1_000, fails ? { cause } : undefined, { signal }),
         isFrozen: () => Promise.resolve(false),

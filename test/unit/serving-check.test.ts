@@ -56,6 +56,7 @@ describe('whether a primary gives its role away', () => {
           return { members: [], moves: [], maintenance: false, reports: [...world.reports.values()] };
         },
       },
+      logins: { fault: undefined, checkFault: () => Promise.resolve() },
       answers: () => world.answers,
       probes: { admits: () => Promise.resolve(world.admits) },
       clients: {

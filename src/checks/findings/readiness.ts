@@ -29,7 +29,7 @@ export function commitFindings(facts: Facts): readonly Finding[] {
   return findings;
 }
 
-/** Says why pgcm cannot log in to a PostgreSQL that runs. No failover follows, because it could not help. */
+/** Says why pgcm cannot log in to a PostgreSQL that runs. */
 export function loginFindings(facts: Facts): readonly Finding[] {
   return facts.nodes.flatMap(({ name, inspection }) => {
     const { withoutRole = '', accessCause } = valueOf(inspection)?.postgres ?? {};

@@ -1,5 +1,6 @@
 import { valueOf, type Facts } from '../observe.js';
 import { diskFindings, layoutFindings } from './disks.js';
+import { accessCauses } from '../../domain/checks/server-access.js';
 import { finding, type Finding } from '../../domain/checks/finding.js';
 
 /** Shows bad disks, why a primary that runs does not serve as it should, and why it has not given its role away. */
@@ -11,7 +12,7 @@ export function servingFindings({ coordination }: Pick<Facts, 'coordination'>): 
     const disks = [...diskFindings(report), ...layoutFindings(report)];
     if (unserved === undefined) return disks;
     // A disk that is the cause is named only once.
-    const cause = disks.find(({ text }) => unserved.startsWith(text));
+    const cause = [...disks, ...Object.values(accessCauses)].find(({ text }) => unserved.startsWith(text));
     return [
       ...disks.filter((one) => one !== cause),
       finding('cannot-serve', name, unserved, cause?.wayOut ?? wayOut),

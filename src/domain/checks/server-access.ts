@@ -25,7 +25,7 @@ export interface ServerProcess {
 
 interface CauseRow {
   /**
-   * - `serves`: open sessions work, or the next primary would have the same trouble. A failover cannot help.
+   * - `serves`: the server runs, and open sessions work. Unless `mayBeOwnFault`, a failover cannot help.
    * - `hangs`: the fault is in this server or its host.
    * - `unknown`: only other evidence can tell.
    */
@@ -43,6 +43,11 @@ export const accessCauses = {
     wayOut:
       "wait until that work has ended, or end it with kill PID on the primary's host. If no PID is named, look there for VACUUM, REINDEX or LOCK in: ps -fu postgres",
   },
+  'lock-table': {
+    verdict: 'serves',
+    text: "PostgreSQL's table of locks is full",
+    wayOut: 'end the transaction that holds so many locks, or raise max_locks_per_transaction',
+  },
   full: {
     verdict: 'serves',
     text: 'PostgreSQL has no free connection slot',
@@ -57,6 +62,17 @@ export const accessCauses = {
     verdict: 'serves',
     text: 'PostgreSQL refuses pgcm',
     wayOut: 'undo the change to pg_hba.conf, the role or the database that this error names',
+  },
+  exhausted: {
+    verdict: 'serves',
+    text: 'PostgreSQL lacks the processes, memory or files for a new session',
+    wayOut:
+      'check the free memory and disk space of this member, and its limits, such as TasksMax and ulimit',
+  },
+  faulty: {
+    verdict: 'serves',
+    text: 'PostgreSQL cannot begin a session',
+    wayOut: `${SEE_LOG}. If a file of its data is damaged, see: pgcm rebuild --help`,
   },
   'not-accepting': { verdict: 'unknown', text: 'PostgreSQL is starting or shutting down', wayOut: SEE_LOG },
   closed: { verdict: 'unknown', text: 'pgcm has no connection to PostgreSQL', wayOut: SEE_LOG },
@@ -86,15 +102,48 @@ export function isUnexplainedWait(failure: AccessFailure | undefined): boolean {
   return failure?.cause === 'silent' || verdictOf(failure) === 'hangs';
 }
 
+/** Whether another member may be free of this failure. Only a comparison can tell: see `LoginComparison`. */
+export function mayBeOwnFault({ cause }: AccessFailure): boolean {
+  return cause === 'faulty' || cause === 'exhausted';
+}
+
 export function describeAccess({ cause, detail }: AccessFailure): string {
   const { text } = accessCauses[cause];
   return detail === undefined ? text : `${text}: ${detail}`;
 }
 
+/** The first match counts. */
+const CAUSES_OF_STATES: readonly (readonly [RegExp, AccessCause])[] = [
+  [/^57P03/, 'not-accepting'],
+  // A shutdown, a crash or an administrator has ended the session.
+  [/^57P0[12]/, 'closed'],
+  // lock_timeout, authentication_timeout or a deadlock has ended the wait.
+  [/^(55P03|57014|40P01)/, 'lock'],
+  [/^53300/, 'full'],
+  [/^53/, 'exhausted'],
+  // pg_hba.conf, the role, the database, a privilege, or ALLOW_CONNECTIONS.
+  [/^(28|3D000|42501|55000)/, 'refused'],
+];
+
 /** Classifies an error with which PostgreSQL has answered. */
 export function causeOfState(sqlState: string): AccessCause {
-  if (sqlState === '57P03') return 'not-accepting';
-  // A shutdown, a crash or an administrator has ended the session.
-  if (sqlState === '57P01' || sqlState === '57P02') return 'closed';
-  return sqlState === '53300' ? 'full' : 'refused';
+  return CAUSES_OF_STATES.find(([states]) => states.test(sqlState))?.[1] ?? 'faulty';
+}
+
+/** The fields of PostgreSQL's error message. */
+export type ErrorFields = Readonly<
+  Partial<Record<'message' | 'detail' | 'hint' | 'where', string | undefined>>
+>;
+
+/** Some SQLSTATEs have two meanings. This tells them apart by words that no translation changes. */
+export function causeOfError(
+  sqlState: string,
+  { message = '', detail = '', hint = '', where }: ErrorFields,
+): AccessCause {
+  const cause = causeOfState(sqlState);
+  if (cause === 'exhausted' && hint.includes('max_locks_per_transaction')) return 'lock-table';
+  // An unreadable file counts as a missing privilege, and a missing folder as a missing database.
+  if (cause === 'refused' && /\b(global|base|pg_tblspc)\/\w/.test(`${message} ${detail}`)) return 'faulty';
+  // A login trigger is the site's own rule, and may spare the standbys only until their promotion.
+  return cause === 'faulty' && where?.includes('PL/') === true ? 'refused' : cause;
 }

@@ -47,6 +47,9 @@ export function isOpen(successor: string, witnesses: readonly Witness[]): boolea
   return others.length === 0 ? undefined : others.some(({ reaches }) => reaches.includes(successor));
 }
 
+/** `fails`: the server has answered with an error, or has hung up. `unknown`: the network, a rule or a wait was in the way. */
+export type LoginOutcome = 'works' | 'fails' | 'unknown';
+
 /** The methods throw only if the signal is aborted. */
 export interface AdmissionProbes {
   /**
@@ -58,6 +61,9 @@ export interface AdmissionProbes {
 
   /** Whether a login and a large query at this member succeed. */
   admits(member: Upstream, signal: AbortSignal): Promise<boolean>;
+
+  /** The same login. If this host cannot start a process for it, it only tries whether the member can. */
+  tryLogin(member: Upstream, signal: AbortSignal): Promise<LoginOutcome>;
 }
 
 /** The clients of the local PostgreSQL. The methods throw a PgcmError if it does not answer. */

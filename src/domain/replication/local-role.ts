@@ -80,7 +80,7 @@ export interface LoginProbes {
   login(limit: Milliseconds, signal: AbortSignal): Promise<AccessFailure | undefined>;
 
   /** The cause of an error that any other login has just had. */
-  explain(error: unknown): AccessFailure;
+  explain(error: unknown, signal: AbortSignal): Promise<AccessFailure>;
 
   /** Ends the logins that wait for a lock although their client has left. */
   endOrphans(): Promise<void>;

@@ -400,7 +400,9 @@ export class AgentOrders implements Director {
       if (unansweredSince !== undefined && monotonic() - unansweredSince > 1_000 * limit) {
         return { status: OCF.error, text: `PostgreSQL has not answered for ${limit} s` };
       }
-      const { waitingSince } = this.#parts?.logins ?? {};
+      const { waitingSince, fault } = this.#parts?.logins ?? {};
+      if (fault?.kind === 'proven' && report.state === 'primary')
+        return { status: OCF.failedPrimary, text: fault.text };
       if (waitingSince !== undefined && monotonic() - waitingSince > 1_000 * limit) {
         return { status: OCF.error, text: `PostgreSQL has not answered a new connection for ${limit} s` };
       }

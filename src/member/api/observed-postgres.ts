@@ -1,6 +1,7 @@
 import type { PostgresInspection } from '../../domain/checks/inspection.js';
 import {
   describeAccess,
+  isUnexplainedWait,
   verdictOf,
   type AccessFailure,
   type ServerAccess,
@@ -24,13 +25,13 @@ export function observedPostgres(
   postgres: Postgres,
   { server, probes, local, observer }: AccessEvidence,
 ): Postgres {
-  /** @throws `error` unless the server is known to serve */
-  const observe = async (
+  /** @throws `error` unless the server is up */
+  const fromFiles = async (
     error: unknown,
+    failure: AccessFailure,
     signal: AbortSignal,
-    failure: AccessFailure = probes.explain(error),
   ): Promise<PostgresInspection> => {
-    if (signal.aborted || verdictOf(failure) !== 'serves') throw error;
+    if (signal.aborted) throw error;
     const { phase, role, system, streams } = await server.process(signal);
     if (phase !== 'ready') throw error;
     return {
@@ -44,8 +45,28 @@ export function observedPostgres(
       accessCause: failure.cause,
     };
   };
+  /** @throws `error` unless the server is known to serve */
+  const observe = async (
+    error: unknown,
+    signal: AbortSignal,
+    known?: AccessFailure,
+  ): Promise<PostgresInspection> => {
+    const failure = known ?? (await probes.explain(error, signal));
+    if (verdictOf(failure) !== 'serves') throw error;
+    return fromFiles(error, failure, signal);
+  };
+  /** Unlike a health check, an inspection also describes a server that may not serve: `failover --force` needs that. */
+  const inspect = async (error: unknown, signal: AbortSignal): Promise<PostgresInspection> => {
+    const found = await withLocker(await probes.explain(error, signal), signal);
+    const { access } = observer;
+    if (verdictOf(found) === 'serves' || (found.cause === 'closed' && access !== undefined))
+      return fromFiles(error, found, signal);
+    // The files may be on a disk that hangs. The regular login has watched for long enough to rule that out.
+    const known = isUnexplainedWait(found) ? access?.login : undefined;
+    if (known === undefined || verdictOf(known) === 'hangs') throw error;
+    return fromFiles(error, await withLocker(known, signal), signal);
+  };
   const withLocker = async (failure: AccessFailure, signal: AbortSignal): Promise<AccessFailure> => {
-    // If update_process_title is off, only a session can see a lock.
     const mayBeLock = failure.cause === 'lock' || failure.cause === 'silent';
     const detail = mayBeLock ? await local.catalogLocker(signal) : undefined;
     return detail === undefined ? failure : { cause: 'lock', detail };
@@ -63,12 +84,7 @@ export function observedPostgres(
         const { inRecovery, timeline } = await observe(error, signal);
         return { inRecovery, timeline, takesWrites: !inRecovery };
       }),
-    inspect: (signal) =>
-      postgres
-        .inspect(signal)
-        .catch(async (error: unknown) =>
-          observe(error, signal, await withLocker(probes.explain(error), signal)),
-        ),
+    inspect: (signal) => postgres.inspect(signal).catch((error: unknown) => inspect(error, signal)),
     replication: postgres.replication.bind(postgres),
     senders: postgres.senders.bind(postgres),
     checkpoint: postgres.checkpoint.bind(postgres),

@@ -6,9 +6,11 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
 import { nextBeat, onBeat } from '../../util/time/beat.js';
+import type { LoginComparison, LoginFault } from './login-comparison.js';
 
 export interface LoginCheckOptions {
   readonly probes: LoginProbes;
+  readonly comparison: Pick<LoginComparison, 'see' | 'fault'>;
   /** The option hang-timeout. */
   readonly hang: Milliseconds;
   /** Whether the local PostgreSQL was a primary at the last look. */
@@ -19,6 +21,12 @@ export interface LoginCheckOptions {
 
 /** PostgreSQL logs each login that it refuses. So after a refusal, only the postmaster is checked for this long. */
 const PAUSE_AFTER_REFUSAL: Milliseconds = 15_000;
+
+/** The time between two logins while a failover draws near. One that works prevents it. */
+const SUSPICIOUS_INTERVAL: Milliseconds = 1_000;
+
+/** An error comes at once, and commits wait for `checkFault`. */
+const ERROR_LIMIT: Milliseconds = 500;
 
 /**
  * Finds out whether new connections fail, and why. All other checks use connections that stay open, and these keep
@@ -49,14 +57,28 @@ export class LoginCheck implements Service {
     return this.#waitingSince;
   }
 
+  /** Set while this primary fails logins with an error that another member may not have. */
+  get fault(): LoginFault | undefined {
+    return this.#options.isPrimary() ? this.#options.comparison.fault : undefined;
+  }
+
+  /** Looks for a `fault` that has begun since the last round. */
+  async checkFault(signal: AbortSignal): Promise<void> {
+    const { probes, comparison } = this.#options;
+    if (this.fault === undefined) await comparison.see(await probes.login(ERROR_LIMIT, signal), signal);
+  }
+
   async run(signal: AbortSignal): Promise<void> {
+    const usual = onBeat(superviseRounds.login);
+    const interval = (): Milliseconds => (this.fault?.kind === 'suspected' ? SUSPICIOUS_INTERVAL : usual());
     try {
-      await periodically({ interval: onBeat(superviseRounds.login), first: 'at once' }, signal, async () => {
+      await periodically({ interval, first: 'at once' }, signal, async () => {
         this.#waitingSince = monotonic();
         // Check without a pause during a hang, so that its end is noticed at once.
         do await this.#check(signal);
         while (isUnexplainedWait(this.#failure));
         this.#waitingSince = undefined;
+        await this.#options.comparison.see(this.#failure, signal);
         if (this.#failure?.cause === 'lock' || this.#failure?.cause === 'full')
           await this.#options.probes.endOrphans();
       });
@@ -73,7 +95,10 @@ export class LoginCheck implements Service {
       if (failure?.cause === 'refused' || failure?.cause === 'full')
         this.#nextLoginAt = nextBeat(PAUSE_AFTER_REFUSAL);
       this.#set(failure);
-      if (!this.hangs) return;
+      // The round lasts as long as such a wait, and an earlier error must not count meanwhile.
+      if (isUnexplainedWait(failure)) await this.#options.comparison.see(failure, signal);
+      // The process that seems to wait for a lock may be older than a fault of the postmaster.
+      if (!this.hangs && failure?.cause !== 'lock') return;
     }
     if (await probes.isFrozen(hang, signal)) this.#set({ cause: 'frozen' });
     else if (!checksLogins) this.#set(undefined);

@@ -1,6 +1,5 @@
 import { cripples, describeDisk, isClearlyBetter } from '../../domain/checks/disk-health.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
-import { standbysOf } from '../../domain/replication/entitlement-plan.js';
 import {
   hasLossyLink,
   isOpen,
@@ -13,7 +12,6 @@ import {
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import { memberIn } from '../../domain/operations/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
@@ -22,6 +20,8 @@ import { WakeUp } from '../../util/tasks/wake-up.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
 import type { DiskTrouble } from './disk-check.js';
+import type { LoginCheck } from './login-check.js';
+import { FOLLOWS_WITHIN, successorsOf, whyNoSuccessor } from '../decide/successors.js';
 
 export interface ServingCheckOptions {
   readonly member: string;
@@ -31,6 +31,7 @@ export interface ServingCheckOptions {
   >;
   readonly probes: Pick<AdmissionProbes, 'admits'>;
   readonly clients: LocalClients;
+  readonly logins: Pick<LoginCheck, 'fault' | 'checkFault'>;
   /** Whether the local PostgreSQL runs as a primary. */
   readonly isPrimary: () => boolean;
   /** Whether pgcm on this standby has answered the last request. Its report outlives it by some seconds. */
@@ -63,9 +64,6 @@ const REST: Milliseconds = 30_000;
 /** Longer than the replication manager's longest pause between two attempts. */
 const UNWRITABLE_FOR: Milliseconds = 45_000;
 
-/** Slowness that follows the primary's role within this time is caused by the load, and would follow it again. */
-const FOLLOWS_WITHIN: Milliseconds = 300_000;
-
 /** The replication manager wants to remove the last entitled standby from the record with this counter. */
 interface Keeping {
   readonly counter: number;
@@ -75,13 +73,22 @@ interface Keeping {
 
 /** For as long as a trial lasts, everything has spoken for a move. */
 interface Trial {
-  readonly isOfDisk?: boolean;
+  readonly kind: 'trial';
+  readonly of: 'disk' | 'access';
   readonly since: Milliseconds;
   probesEndedAt?: Milliseconds;
   /** The commits that have been waiting since the trial began. */
   waiting?: readonly string[];
-  offeredAt?: Milliseconds;
 }
+
+/** How far this primary is on the way to giving its role away. */
+type Stage =
+  | { readonly kind: 'serving' }
+  | Trial
+  | { readonly kind: 'offer'; readonly since: Milliseconds }
+  | { readonly kind: 'rest'; readonly why: string; readonly until: Milliseconds };
+
+const SERVING: Stage = { kind: 'serving' };
 
 interface Verdict {
   /** What is wrong, and why this member is still the primary. */
@@ -91,7 +98,7 @@ interface Verdict {
 }
 
 /**
- * On the primary: finds out whether it runs but cannot serve, while an entitled standby could. See domain/serving.ts.
+ * On the primary: finds out whether it runs but cannot serve, while an entitled standby could. See domain/checks/serving.ts.
  * No commit depends on this class. It only makes the primary look lost, and delays changes of the record.
  */
 export class ServingCheck implements Service, ServingWatch {
@@ -101,8 +108,7 @@ export class ServingCheck implements Service, ServingWatch {
   readonly #logged = new LogOnce();
   #keeping: Keeping | undefined;
   #recheck: number | undefined;
-  #trial: Trial | undefined;
-  #rest: { readonly why: string; readonly until: Milliseconds } | undefined;
+  #stage: Stage = SERVING;
   #unwritable: { readonly why: string; readonly at: Milliseconds } | undefined;
   #unserved: string | undefined;
   #blamesLoadUntil: Milliseconds = -Infinity;
@@ -117,7 +123,7 @@ export class ServingCheck implements Service, ServingWatch {
   }
 
   get cannotServe(): boolean {
-    return this.#trial?.offeredAt !== undefined;
+    return this.#stage.kind === 'offer';
   }
 
   /** A new number asks the other members to connect to this primary now. */
@@ -145,14 +151,15 @@ export class ServingCheck implements Service, ServingWatch {
     if (record === undefined) return false;
     const canAnswer = (name: string): boolean =>
       answers(name) && shared.report(name)?.admission?.timeline === record.timeline;
-    if (!this.#successors(record).some(canAnswer)) return false;
+    if (!this.#successors().some(canAnswer)) return false;
     const now = monotonic();
     let keeping = this.#currentKeeping(record);
     if (keeping === undefined) {
       const seen = shared.coordination?.reports.map(({ admission }) => admission?.recheck ?? 0) ?? [];
       this.#recheck = 1 + Math.max(this.#recheck ?? 0, ...seen);
       keeping = { counter: record.counter, since: now, isOver: false };
-      [this.#keeping, this.#rest] = [keeping, undefined];
+      this.#keeping = keeping;
+      if (this.#stage.kind === 'rest') this.#stage = SERVING;
       this.#wake.now();
       onChange();
     }
@@ -177,7 +184,7 @@ export class ServingCheck implements Service, ServingWatch {
         log.warn(events.nativeError, { error: describeError(error) }, 'pgcm could not check its clients');
       return { unserved: this.#unserved };
     });
-    if (!isPending) this.#trial = undefined;
+    if (!isPending && this.#stage.kind !== 'rest') this.#stage = SERVING;
     if (!isPending && keeping !== undefined) keeping.isOver = true;
     if (unserved === this.#unserved && couldNotServe === this.cannotServe) return;
     if (unserved !== undefined && unserved !== this.#unserved) log.warn(events.postgresWarning, {}, unserved);
@@ -189,29 +196,29 @@ export class ServingCheck implements Service, ServingWatch {
     const record = this.#ownRecord();
     if (record === undefined) {
       this.#noteSlowPrimary();
-      this.#rest = undefined;
+      this.#stage = SERVING;
       return {};
     }
     const trouble = this.#options.diskTrouble?.();
     // A promotion may have begun. It disturbs the successor, so new evidence would mislead.
-    if (this.cannotServe && this.#whyNoMove(record, trouble) === undefined)
+    if (this.cannotServe && this.#whyNoMove(trouble) === undefined)
       return { unserved: this.#unserved, isPending: true };
-    const obstacle = trouble && (this.#whyNoMove(record, trouble) ?? this.#whyNoBetterDisk(record, trouble));
+    const obstacle = trouble && (this.#whyNoMove(trouble) ?? this.#whyNoBetterDisk(trouble));
     if (trouble !== undefined && obstacle === undefined) return this.#tryDisk(trouble);
-    if (this.#trial?.isOfDisk === true) this.#trial = undefined;
-    const verdict = await this.#judgeAccess(record, signal);
+    if (this.#stage.kind === 'trial' && this.#stage.of === 'disk') this.#stage = SERVING;
+    const verdict = this.#judgeLogins() ?? (await this.#judgeAccess(record, signal));
     const ofDisk =
       trouble && `${describeDisk(trouble.disk)}. It stays the primary, because ${obstacle ?? ''}`;
-    return { ...verdict, unserved: verdict.unserved ?? ofDisk };
+    return { ...verdict, unserved: verdict.unserved ?? ofDisk ?? this.#options.logins.fault?.text };
   }
 
   #tryDisk({ disk, grace }: DiskTrouble): Verdict {
-    if (this.#trial?.isOfDisk !== true) this.#trial = { since: monotonic(), isOfDisk: true };
-    if (monotonic() - this.#trial.since >= grace) this.#trial.offeredAt ??= monotonic();
+    const { since } = this.#trial('disk');
+    if (monotonic() - since >= grace) this.#offer();
     return { unserved: describeDisk(disk), isPending: true };
   }
 
-  #whyNoBetterDisk(record: Entitlement, trouble: DiskTrouble): string | undefined {
+  #whyNoBetterDisk(trouble: DiskTrouble): string | undefined {
     const { member, shared } = this.#options;
     const { disk, waited } = trouble;
     // If all storage stalls, etcd does too, and the reports in it still show healthy disks.
@@ -223,7 +230,7 @@ export class ServingCheck implements Service, ServingWatch {
       return 'the last primary was slow too, so the load is the likely cause';
     }
     const isBetter = (name: string): boolean => isClearlyBetter(shared.report(name)?.disks, disk, waited);
-    return this.#successors(record, trouble).some(isBetter)
+    return this.#successors(trouble).some(isBetter)
       ? undefined
       : 'no standby that could take over has clearly better disks';
   }
@@ -233,6 +240,17 @@ export class ServingCheck implements Service, ServingWatch {
     const { state, disks = [] } = shared.report(shared.trusted?.primary ?? '') ?? {};
     if (state === 'giving-up' && disks.some((disk) => disk.fault === undefined && cripples(disk)))
       this.#blamesLoadUntil = monotonic() + FOLLOWS_WITHIN;
+  }
+
+  /** Undefined unless the comparison of logins speaks for a move. */
+  #judgeLogins(): Verdict | undefined {
+    const { fault } = this.#options.logins;
+    if (fault === undefined || fault.kind === 'stays') return undefined;
+    const obstacle = this.#whyNoMove();
+    if (obstacle !== undefined)
+      return { unserved: `${fault.text}. It stays the primary, because ${obstacle}` };
+    if (fault.kind === 'proven') this.#offer();
+    return { unserved: fault.text, isPending: true };
   }
 
   async #judgeAccess(record: Entitlement, signal: AbortSignal): Promise<Verdict> {
@@ -246,26 +264,27 @@ export class ServingCheck implements Service, ServingWatch {
     if (awaitsAnswer && (isClosed || witnesses.length === 0) && !this.cannotServe)
       return { unserved: this.#unserved, isPending: true };
     const fault = isClosed ? closedText(witnesses) : this.#unwritableText();
-    if (fault === undefined) return {};
+    if (fault === undefined) {
+      // The last standby may have left for an error that the other members do not count.
+      if (isKeeping) await this.#options.logins.checkFault(signal);
+      return this.#judgeLogins() ?? {};
+    }
     const obstacle =
-      this.#whyNoMove(record) ??
-      (await (isClosed ? this.#tryClosed(record, witnesses, signal) : this.#tryUnwritable(record, signal)));
+      this.#whyNoMove() ??
+      (await (isClosed ? this.#tryClosed(record, witnesses, signal) : this.#tryUnwritable(signal)));
     if (obstacle !== undefined) return { unserved: `${fault}. It stays the primary, because ${obstacle}` };
     // Each new text is a write to etcd, so a trial that may end as the last one did keeps the old text.
     return { unserved: this.cannotServe ? fault : (this.#unserved ?? fault), isPending: true };
   }
 
-  #whyNoMove(record: Entitlement, trouble?: DiskTrouble): string | undefined {
+  #whyNoMove(trouble?: DiskTrouble): string | undefined {
     const { member, shared } = this.#options;
-    if (shared.maintenance) return 'maintenance mode is on';
-    if (this.#successors(record, trouble).length === 0)
-      return 'no standby that has every commit could take over';
-    if (this.#isHopeless(trouble)) return undefined;
-    if (memberIn(shared.coordination?.spec, member).maintenance) return 'this member is in maintenance';
-    const offeredAt = this.#trial?.offeredAt;
-    if (offeredAt !== undefined && monotonic() - offeredAt >= OFFER_LIMIT)
+    const [stage, isHopeless] = [this.#stage, this.#isHopeless(trouble)];
+    const why = whyNoSuccessor(member, shared, isHopeless);
+    if (why !== undefined || isHopeless) return why;
+    if (stage.kind === 'offer' && monotonic() - stage.since >= OFFER_LIMIT)
       return this.#beginRest('no standby has taken over');
-    return this.#rest !== undefined && monotonic() < this.#rest.until ? this.#rest.why : undefined;
+    return stage.kind === 'rest' && monotonic() < stage.until ? stage.why : undefined;
   }
 
   /** @returns what speaks against a move */
@@ -275,12 +294,12 @@ export class ServingCheck implements Service, ServingWatch {
     signal: AbortSignal,
   ): Promise<string | undefined> {
     const { clients, hang } = this.#options;
-    if (!(await this.#hasOpenSuccessor(record, witnesses, signal)))
+    if (!(await this.#hasOpenSuccessor(witnesses, signal)))
       return 'the standby that could take over cannot be reached either';
-    const trial = (this.#trial ??= { since: monotonic() });
+    const trial = this.#trial('access');
     const age = monotonic() - trial.since;
     if (hasLossyLink(witnesses)) {
-      if (age >= hang) trial.offeredAt ??= monotonic();
+      if (age >= hang) this.#offer();
       return undefined;
     }
     if (await clients.hasNewLogin(age, signal)) return this.#beginRest('clients on other hosts still log in');
@@ -290,18 +309,13 @@ export class ServingCheck implements Service, ServingWatch {
       if (age < hang - LOGIN_LIMIT && this.#currentKeeping(record) === undefined) return undefined;
       await clients.endProbes(signal);
       trial.probesEndedAt = monotonic();
-    } else if (age >= hang && monotonic() - trial.probesEndedAt >= LOGIN_LIMIT)
-      trial.offeredAt ??= monotonic();
+    } else if (age >= hang && monotonic() - trial.probesEndedAt >= LOGIN_LIMIT) this.#offer();
     return undefined;
   }
 
-  async #hasOpenSuccessor(
-    record: Entitlement,
-    witnesses: readonly Witness[],
-    signal: AbortSignal,
-  ): Promise<boolean> {
+  async #hasOpenSuccessor(witnesses: readonly Witness[], signal: AbortSignal): Promise<boolean> {
     const { shared, probes } = this.#options;
-    for (const name of this.#successors(record)) {
+    for (const name of this.#successors()) {
       const upstream = shared.upstream(name);
       if (isOpen(name, witnesses) ?? (upstream !== undefined && (await probes.admits(upstream, signal))))
         return true;
@@ -310,15 +324,15 @@ export class ServingCheck implements Service, ServingWatch {
   }
 
   /** @returns what speaks against a move */
-  async #tryUnwritable(record: Entitlement, signal: AbortSignal): Promise<string | undefined> {
+  async #tryUnwritable(signal: AbortSignal): Promise<string | undefined> {
     const { shared, clients, hang } = this.#options;
-    if (!this.#successors(record).some((name) => shared.report(name)?.streams === true))
+    if (!this.#successors().some((name) => shared.report(name)?.streams === true))
       return 'no standby that has every commit streams from it';
     const now = await clients.waitingCommits(signal);
-    const trial = (this.#trial ??= { since: monotonic() });
+    const trial = this.#trial('access');
     trial.waiting = trial.waiting?.filter((id) => now.includes(id)) ?? now;
     if (trial.waiting.length === 0) return 'no commit is stuck';
-    if (monotonic() - trial.since >= hang) trial.offeredAt ??= monotonic();
+    if (monotonic() - trial.since >= hang) this.#offer();
     return undefined;
   }
 
@@ -327,8 +341,19 @@ export class ServingCheck implements Service, ServingWatch {
     return trouble?.disk.fault !== undefined && this.#options.isUnresponsive?.() === true;
   }
 
+  /** Begins a trial, unless this one is under way. */
+  #trial(of: Trial['of']): Trial {
+    if (this.#stage.kind !== 'trial' || this.#stage.of !== of)
+      this.#stage = { kind: 'trial', of, since: monotonic() };
+    return this.#stage;
+  }
+
+  #offer(): void {
+    this.#stage = { kind: 'offer', since: monotonic() };
+  }
+
   #beginRest(why: string): string {
-    this.#rest = { why, until: monotonic() + REST };
+    this.#stage = { kind: 'rest', why, until: monotonic() + REST };
     return why;
   }
 
@@ -343,14 +368,8 @@ export class ServingCheck implements Service, ServingWatch {
     return this.#keeping?.counter === counter ? this.#keeping : undefined;
   }
 
-  /** The standbys that would promote themselves if this primary were lost. */
-  #successors(record: Entitlement, trouble?: DiskTrouble): readonly string[] {
-    const { member, shared } = this.#options;
-    return standbysOf(record, member).filter((name) => {
-      const { state, unfit } = shared.report(name) ?? {};
-      const isLeftAlone = shared.maintenance || memberIn(shared.coordination?.spec, name).maintenance;
-      return state === 'standby' && (unfit === undefined || this.#isHopeless(trouble)) && !isLeftAlone;
-    });
+  #successors(trouble?: DiskTrouble): readonly string[] {
+    return successorsOf(this.#options.member, this.#options.shared, this.#isHopeless(trouble));
   }
 
   #witnesses({ timeline }: Entitlement): readonly (Witness & { readonly recheck: number })[] {

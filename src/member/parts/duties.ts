@@ -101,7 +101,7 @@ function nativeDuties(
 function report(
   { options, member, shared, news }: Common,
   { readers, orders }: Acting,
-  { opinion, disk, loss, admission, serving }: Observing,
+  { opinion, disk, loss, admission, serving, logins }: Observing,
 ): void {
   const reporter = new Reporter({
     member,
@@ -115,7 +115,7 @@ function report(
     serving: () => ({
       admission: admission?.admission,
       recheck: serving?.recheck,
-      unserved: serving?.unserved,
+      unserved: serving === undefined ? logins.fault?.text : serving.unserved,
     }),
   });
   // A standby may have asked through etcd whether this member is alive. The report is the reply: see second-opinion.ts.

@@ -6,6 +6,7 @@ import { lacksStandby } from '../observe/cut-off.js';
 import { DiskCheck } from '../observe/disk-check.js';
 import { HostWatch } from '../observe/host-watch.js';
 import { LoginCheck } from '../observe/login-check.js';
+import { LoginComparison } from '../observe/login-comparison.js';
 import { Observer } from '../observe/observer.js';
 import { OwnPromotion } from '../observe/own-promotion.js';
 import { Peers } from '../observe/peers.js';
@@ -55,7 +56,8 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
   const local = options.local(onChange);
   // The observer combines the checks below, and two of them run only on a primary.
   const isPrimary = (): boolean => observer.isPrimary;
-  const logins = new LoginCheck({ probes: options.probes, hang, onChange, isPrimary });
+  const comparison = new LoginComparison({ member, shared, probes: options.admission, hang, onChange });
+  const logins = new LoginCheck({ probes: options.probes, comparison, hang, onChange, isPrimary });
   const disk = diskCheck(common, local);
   const isUnresponsive = (): boolean => disk.hangs || isUnexplainedWait(logins.failure);
   const isOverloaded = (): boolean =>
@@ -76,6 +78,7 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
         hang,
         isPrimary,
         isUnresponsive,
+        logins,
         diskTrouble: () => disk.trouble(isUnresponsive()),
         probes: options.admission,
         clients: options.clients,
@@ -128,6 +131,7 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
   });
   news.changed.add(() => {
     promotion.seeReport(shared.report(member));
+    comparison.seeReports();
     admission?.wake();
     serving?.wake();
   });

@@ -153,7 +153,7 @@ export function loginProbes(login: Login): LoginProbes {
   return {
     login: attempt,
     isFrozen: async (limit, signal) => (await attempt(limit, signal))?.cause === 'stuck',
-    explain: failureOf,
+    explain: (error) => Promise.resolve(failureOf(error)),
     endOrphans: () => Promise.resolve(),
   };
 }
@@ -327,6 +327,8 @@ export function admissionProbes(login: Login): AdmissionProbes {
       (await listens(address, port, 1_000, signal))
         ? undefined
         : { refusal: `port ${port} of ${address} accepts no connection` },
+    // No simulated fault makes a member compare logins.
+    tryLogin: () => Promise.resolve('unknown'),
     admits: async ({ address }, signal) =>
       (await loginProbes({ ...login, address }).login(login.timeout, signal)) === undefined,
   };

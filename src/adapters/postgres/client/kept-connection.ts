@@ -37,6 +37,7 @@ export class KeptConnection {
   /** The last statement. The next is sent only after its end, so none runs that its caller has given up before. */
   #running: Promise<unknown> = Promise.resolve();
   #lateSince: Milliseconds | undefined;
+  #sentAt: Milliseconds | undefined;
 
   constructor(options: PostgresOptions, onEnd: () => void) {
     this.#options = options;
@@ -46,6 +47,11 @@ export class KeptConnection {
   /** Undefined unless a session is open. */
   get backend(): number | undefined {
     return this.#connection?.backend;
+  }
+
+  /** For how long the backend has been working on its statement. 0 if it has none. */
+  get busyFor(): Milliseconds {
+    return this.#sentAt === undefined ? 0 : monotonic() - this.#sentAt;
   }
 
   /** @param limit the time limit for the query, and for the login if the query needs a new connection */
@@ -79,7 +85,7 @@ export class KeptConnection {
     );
     this.#connection = connection;
     this.#running = Promise.resolve();
-    this.#lateSince = undefined;
+    this.#lateSince = this.#sentAt = undefined;
     this.#keepUntil = isReplication ? monotonic() + BORROW_TIME : Infinity;
     return connection;
   }
@@ -95,8 +101,9 @@ export class KeptConnection {
       await this.#running;
       on.throwIfAborted();
       const answer = connection.query(sql);
+      this.#sentAt = monotonic();
       this.#running = answer.then(
-        () => (this.#lateSince = undefined),
+        () => (this.#lateSince = this.#sentAt = undefined),
         () => this.#drop(connection),
       );
       return answer;

@@ -39,6 +39,9 @@ const CATALOG_LOCKER = `
 /** If the lock blocks the query above too, status must still answer in time. */
 const LOCKER_LIMIT: Milliseconds = 500;
 
+/** After this time, a backend that sleeps has certainly received its statement. */
+const OVERDUE: Milliseconds = 250;
+
 const END_OWN_SESSIONS = `
   SELECT pg_terminate_backend(pid) FROM pg_stat_get_activity(NULL)
   WHERE application_name IN ('pgcm', 'pgcm check') AND datid IS NOT NULL AND pid <> pg_backend_pid()`;
@@ -94,9 +97,9 @@ export class LocalRoleReader implements LocalRoles {
 
   flush(limit: Milliseconds, signal: AbortSignal): Promise<void> {
     return this.#wal.check(limit, signal, () => {
-      const { backend } = this.#disk;
+      const { backend, busyFor } = this.#disk;
       // A login that waits says nothing about the disk. LoginCheck judges that.
-      return backend === undefined ? 'closed' : excuseAt(this.#options, backend);
+      return backend === undefined ? 'closed' : excuseAt(this.#options, backend, busyFor >= OVERDUE);
     });
   }
 

@@ -47,7 +47,7 @@ export class WalDisk {
       signal,
       excuse,
       async (on, longest) => {
-        // If update_process_title is off, only this error tells a lock from a hang.
+        // If the process table does not show a lock, this error tells it from a hang.
         const lockLimit = `SET LOCAL lock_timeout = ${Math.ceil(timerSpan(limit) / 2)};`;
         const ask = (sql: string): Promise<readonly Row[]> =>
           this.#connection.query(lockLimit + sql, on, longest);

@@ -14,6 +14,18 @@ const PASSING = new RegExp(
   'i',
 );
 
+/** The server's warning about a bad page. Every translation names the file, then the block, and then two checksums. */
+const BAD_PAGE =
+  /([\w./-]{0,150}\b(?:base|global|PG_\w+)\/[\w./]{1,40})[^\w./\n][^\d\n]{1,60}(\d+)\b.{0,120}?\b[\dA-F]{1,4}\b.{1,60}?\b[\dA-F]{1,4}\W*$/m;
+
+/** The SQLSTATEs of the same causes as `PASSING`, for a server that translates its messages. */
+const PASSING_STATE = /: {2}(08|53|57)[\dA-Z]{3}: /;
+
+function badPageIn(output: string): string | undefined {
+  const [, file, block] = BAD_PAGE.exec(output) ?? [];
+  return file && `checksum verification failed in file "${file}", block ${block}`;
+}
+
 /** Explains why a base backup has failed. */
 export function copyError(
   { name, address }: Upstream,
@@ -22,9 +34,9 @@ export function copyError(
 ): PgcmError {
   const failed = `copying the data of ${name} (${address}) failed`;
   // Only a warning names the file.
-  const [page] = /checksum verification failed in file "[^"\n]{1,200}", block \d+/.exec(result.stderr) ?? [];
+  const page = badPageIn(result.stderr);
   // The name of a file can have any word in it.
-  if (PASSING.test(reason.replace(/"[^"]*"/g, '')))
+  if (PASSING_STATE.test(reason) || PASSING.test(reason.replace(/"[^"]*"/g, '')))
     return new PgcmError('unavailable', `${failed}: ${reason}`);
   return new FailedCopy(
     `${failed}: ${page === undefined ? reason : `${page}. See "A bad page" in docs/troubleshooting.md`}`,

@@ -214,8 +214,8 @@ async function runBackup(
   ).finally(() => Promise.all([checking, saving.end()]));
   if (result.status === 0) return;
   const reason = reasonIn(result);
-  // A disk with little room is full before the first report. A line with ERROR is about the primary's disk.
-  if (reason.includes('No space left on device') && !reason.includes('ERROR: ') && !(await target.makeRoom()))
+  // A disk with little room is full before the first report. The primary's own errors have two blanks after their severity.
+  if (reason.includes('No space left on device') && !reason.includes(':  ') && !(await target.makeRoom()))
     throw new NoRoom(
       `the copy of ${from.name} does not fit on ${options.member}: ${reason}. Make room there`,
     );

@@ -1,7 +1,7 @@
-import { describeError } from '../../../domain/errors.js';
+import { describeError, hasCode } from '../../../domain/errors.js';
 import { oneLine } from '../../../domain/one-line.js';
 import type { Upstream } from '../../../domain/server.js';
-import type { AdmissionProbes, PrimaryRefusal } from '../../../domain/checks/serving.js';
+import type { AdmissionProbes, LoginOutcome, PrimaryRefusal } from '../../../domain/checks/serving.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { exec } from '../../../util/exec.js';
 import { listens } from '../../../util/net/listens.js';
@@ -9,7 +9,8 @@ import { conninfoTo } from '../settings/conninfo.js';
 import type { ServerOptions } from '../options.js';
 import { programOf } from './programs.js';
 import { LARGE_MESSAGE, losesLargePackets } from '../client/large-packets.js';
-import { sleep, withLinkedSignal } from '../../../util/time/deadline.js';
+import { pingPostmaster } from '../client/login-probes.js';
+import { runWithDeadline, sleep, withLinkedSignal } from '../../../util/time/deadline.js';
 
 /** The kernel answers for the port, however busy PostgreSQL is. */
 const PORT_TIMEOUT: Milliseconds = 1_000;
@@ -18,6 +19,12 @@ const PORT_TIMEOUT: Milliseconds = 1_000;
 const ANY_CLIENT = 'any_client';
 
 const CLOSED = /pg_hba\.conf|SSL error|certificate|does not support SSL/;
+
+/** Unlike libpq's own messages, those of the server have two blanks after their severity. They can be in any language. */
+const FROM_SERVER = / failed: [^:]+: {2}/;
+
+/** libpq's words for a login that the server has not judged. */
+const UNANSWERED = /timeout expired|timed out|no password supplied|Connection refused|No route|unreachable/;
 
 /** Its question and its answer both need large packets. */
 const LARGE_QUERY = `SELECT repeat(' ', ${LARGE_MESSAGE}); /*${' '.repeat(LARGE_MESSAGE)}*/`;
@@ -54,44 +61,82 @@ export class PostgresAdmission implements AdmissionProbes {
       return { refusal: `the network loses large packets to or from ${address}`, losesLargePackets: true };
     if (!isClosed(error)) return undefined;
     // A rule that only shuts out the members does not keep clients from working.
-    return isClosed(await this.#login(member, { user: ANY_CLIENT }, signal)) ? { refusal: error } : undefined;
+    if (!isClosed(await this.#login(member, { user: ANY_CLIENT }, signal))) return undefined;
+    return { refusal: oneLine(error.replace(/^psql: error: .*? failed: /, '')).trim() };
   }
 
   async admits(member: Upstream, signal: AbortSignal): Promise<boolean> {
     return (await this.#login(member, {}, signal)) === undefined;
   }
 
-  /** Uses psql, because only libpq understands all of `standby-conninfo`. @returns the error, if there is one */
-  async #login(
+  async tryLogin(member: Upstream, signal: AbortSignal): Promise<LoginOutcome> {
+    try {
+      return outcomeOf(await this.#psql(member, {}, signal));
+    } catch (error) {
+      signal.throwIfAborted();
+      // The limit of processes that stops the postmaster can stop pgcm too.
+      return hasCode(error, 'timed-out') ? 'unknown' : tryFork(member, signal);
+    }
+  }
+
+  /** @returns the error, if there is one */
+  #login(
+    member: Upstream,
+    more: Readonly<Record<string, string>>,
+    signal: AbortSignal,
+  ): Promise<string | undefined> {
+    return this.#psql(member, more, signal).catch((error: unknown) => {
+      signal.throwIfAborted();
+      return describeError(error);
+    });
+  }
+
+  /** Only libpq understands all of `standby-conninfo`. @returns what psql has printed, if it has failed */
+  async #psql(
     member: Upstream,
     more: Readonly<Record<string, string>>,
     signal: AbortSignal,
   ): Promise<string | undefined> {
     const options = this.#options;
     const conninfo = conninfoTo(options, member, { dbname: 'postgres', application_name: 'pgcm', ...more });
-    try {
-      const args = [
-        'LC_ALL=C',
-        await programOf(options, 'psql'),
-        '-X',
-        '-w',
-        '-d',
-        conninfo,
-        '-At',
-        '-c',
-        LARGE_QUERY,
-      ];
-      const what = `logging in to PostgreSQL on ${member.name}`;
-      const { status, stderr } = await exec('env', args, { signal, what, timeout: options.local.timeout });
-      return status === 0 ? undefined : oneLine(stderr.replace(/^psql: error: .*? failed: /, '')).trim();
-    } catch (error) {
-      signal.throwIfAborted();
-      return describeError(error);
-    }
+    const args = [
+      'LC_ALL=C',
+      await programOf(options, 'psql'),
+      '-X',
+      '-w',
+      '-d',
+      conninfo,
+      '-At',
+      '-c',
+      LARGE_QUERY,
+    ];
+    const what = `logging in to PostgreSQL on ${member.name}`;
+    const { status, stderr } = await exec('env', args, { signal, what, timeout: options.local.timeout });
+    return status === 0 ? undefined : stderr;
   }
 }
 
-/** After a wrong password, libpq may try again without TLS, and then also reports a missing rule. */
-function isClosed(error: string | undefined): boolean {
-  return error !== undefined && CLOSED.test(error) && !/password/.test(error);
+async function tryFork({ name, address, port }: Upstream, signal: AbortSignal): Promise<LoginOutcome> {
+  try {
+    const error = await runWithDeadline(name, USUAL_LOGIN, signal, (on) =>
+      pingPostmaster({ socketDir: address, port }, on),
+    );
+    return error === undefined ? 'works' : 'fails';
+  } catch {
+    signal.throwIfAborted();
+    return 'unknown';
+  }
+}
+
+/** After any error, such as a wrong password, libpq may try again without TLS, and then also reports a missing rule. */
+export function isClosed(error: string | undefined): boolean {
+  if (error === undefined || !CLOSED.test(error) || /password/.test(error)) return false;
+  return error.split('\n').every((line) => CLOSED.test(line) || !FROM_SERVER.test(line));
+}
+
+export function outcomeOf(error: string | undefined): LoginOutcome {
+  if (error === undefined) return 'works';
+  // A backend that dies early ends the TLS handshake.
+  const isRule = isClosed(error) && !error.includes('SSL error');
+  return isRule || UNANSWERED.test(error) ? 'unknown' : 'fails';
 }

@@ -1,14 +1,15 @@
 /** Finds out from the process table why PostgreSQL owes an answer. */
 import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { causeOfState, type AccessCause, type AccessFailure } from '../../../domain/checks/server-access.js';
+import { causeOfError, type AccessCause, type AccessFailure } from '../../../domain/checks/server-access.js';
 import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { childrenOf, statOf } from '../../../util/effort.js';
+import { childrenOf, diskWaitOf, statOf } from '../../../util/effort.js';
 import { runUnlessHung } from '../../../util/time/cpu-wait.js';
 import { runWatched, type Watchdog } from '../../../util/time/deadline.js';
 import { sqlState, type PostgresOptions } from '../client/connection.js';
 import { listProcesses, type ListedProcess } from './process-table.js';
+import { waitsUntitled } from './untitled-waits.js';
 
 type Place = Pick<PostgresOptions, 'socketDir' | 'port'>;
 
@@ -75,14 +76,32 @@ export function causeOfWait(
   return count('D') > 0 ? 'stuck' : 'silent';
 }
 
+/** Like `causeOfWait`, whatever update_process_title is. A backend must not be idle. */
+function causeOfOverdue(place: Place, owing: number | 'login'): AccessCause {
+  const processes = processesAt(place);
+  const cause = causeOfWait(processes, owing);
+  return (cause === 'silent' || cause === 'stuck') && waitsUntitled(processes, owing) ? 'lock' : cause;
+}
+
+/**
+ * Names each process that is frozen, and each wait for a disk. A busy server has such waits at any moment, so only a
+ * name that is still there much later shows a hang.
+ */
+export function stallsAt(place: Place): readonly string[] {
+  return processesAt(place).flatMap(({ pid, state }) => {
+    if (state === 'D') return diskWaitOf(pid) ?? [];
+    return state.toUpperCase() === 'T' ? String(pid) : [];
+  });
+}
+
 /** Explains the error of a login, or of a query in the session with this backend. */
 export function failureOf(error: unknown, place: Place, backend?: number): AccessFailure {
   if (error instanceof ExplainedWait) return { cause: error.reason };
-  if (hasCode(error, 'timed-out')) return { cause: causeOfWait(processesAt(place), backend ?? 'login') };
+  if (hasCode(error, 'timed-out')) return { cause: causeOfOverdue(place, backend ?? 'login') };
   const origin = error instanceof PgcmError ? (error.cause ?? error) : error;
   const state = sqlState(origin);
   const detail = describeError(origin);
-  if (state !== undefined) return { cause: causeOfState(state), detail };
+  if (state !== undefined && origin instanceof Error) return { cause: causeOfError(state, origin), detail };
   // Without a password, the `pg` library gives up before PostgreSQL can refuse.
   return detail.startsWith('SASL: ')
     ? { cause: 'refused', detail: `pg_hba.conf asks for a password (${detail})` }
@@ -98,9 +117,17 @@ export class ExplainedWait extends PgcmError {
   }
 }
 
-/** The cause of a wait that is no hang, if the process table shows one. */
-export function excuseAt(place: Place, owing: Parameters<typeof causeOfWait>[1]): AccessCause | undefined {
-  const cause = causeOfWait(processesAt(place), owing);
+/**
+ * The cause of a wait that is no hang, if the process table shows one.
+ * @param isBusy whether `owing` is known to have work. Without its title, an idle backend looks like one behind a lock.
+ */
+export function excuseAt(
+  place: Place,
+  owing: Parameters<typeof causeOfWait>[1],
+  isBusy = owing === 'login',
+): AccessCause | undefined {
+  const cause =
+    isBusy && owing !== 'postmaster' ? causeOfOverdue(place, owing) : causeOfWait(processesAt(place), owing);
   return cause === 'lock' || cause === 'overload' ? cause : undefined;
 }
 

@@ -43,7 +43,9 @@ export class PostgresReplication implements ReplicationControl {
         readReplicationSnapshot(connection, placeOf(options)),
       );
     } catch (error) {
-      if (kept === undefined || verdictOf(failureOf(error, options)) !== 'serves') throw error;
+      const failure = failureOf(error, options);
+      // A postmaster that cannot fork closes the connection. Unlike a dead one, it answers below.
+      if (kept === undefined || (verdictOf(failure) !== 'serves' && failure.cause !== 'closed')) throw error;
       const snapshot = await kept.look(signal);
       await runWithDeadline(placeOf(options), options.timeout, signal, (on) => pingPostmaster(options, on));
       // If a crash or a shutdown has ended the walsenders, the postmaster has told this session to end by now.

@@ -98,6 +98,18 @@ describe("pgcm's own resource agent on a real cluster", () => {
       );
   });
 
+  it('a primary at which a damaged file fails all logins is replaced', async () => {
+    const [old, next] = [await cluster.primary(), await cluster.sync()];
+    const map = `${await sql(old, 'SHOW data_directory')}/global/pg_filenode.map`;
+    await cluster.output(old, 'sh', '-c', 'cp "$0" /run/sound.map && : >"$0"', map);
+    await eventually(async () => (await record()).primary === next, {
+      limit: 90_000,
+      every: 500,
+      what: `${next} is the primary`,
+    }).finally(() => cluster.output(old, 'cp', '/run/sound.map', map));
+    await whole();
+  });
+
   it('commits wait for a frozen synchronous standby if pgcm supervise is not running to replace it', async () => {
     const [primary, sync] = [await cluster.primary(), await cluster.sync()];
     await cluster.service(primary, 'stop', 'pgcm-supervise');

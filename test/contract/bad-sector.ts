@@ -24,7 +24,7 @@ export async function commitOnBadSector(
   spoil(victim.data, sector);
 }
 
-interface Sector {
+export interface Sector {
   readonly file_name: string;
   readonly file_offset: number;
 }

@@ -274,7 +274,8 @@ exec ${binaries}/postgres "$@"`;
 }
 
 function spawnPgcm(args: readonly string[], path: string) {
-  const program = programFile();
+  // The variable names the dist/pgcm/main.js of another build, to compare it with this one.
+  const program = process.env['PGCM_TEST_PROGRAM'] ?? programFile();
   return spawn(process.execPath, [program, ...args], {
     ...serverIdentity(),
     stdio: ['ignore', 'pipe', 'pipe'],

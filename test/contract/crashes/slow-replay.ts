@@ -1,0 +1,47 @@
+import { readFileSync } from 'node:fs';
+import { sendSignal } from '../../../src/adapters/postgres/process/processes.js';
+import type { NativeMember } from '../native-member.js';
+
+const TICK = 20;
+const BYTES_PER_TICK = 14_000;
+
+/** Writes WAL for about 45 s of a slow replay. */
+export const BACKLOG = 'INSERT INTO bulk SELECT generate_series(1, 500000)';
+
+function procFile(pid: number, name: string): string {
+  try {
+    return readFileSync(`/proc/${pid}/${name}`, 'utf8');
+  } catch {
+    return '';
+  }
+}
+
+const replays = (pid: number): boolean => /^postgres: .*startup/.test(procFile(pid, 'cmdline'));
+
+const bytesReadBy = (pid: number): number => Number(/rchar: (\d+)/.exec(procFile(pid, 'io'))?.[1] ?? 0);
+
+function replayerOf({ postmaster }: NativeMember): number | undefined {
+  return procFile(postmaster, `task/${postmaster}/children`).split(' ').map(Number).find(replays);
+}
+
+/** Lets this member's replay advance slowly, also after a restart, until `isOver`. */
+export function slowReplay(member: NativeMember, isOver: () => boolean): void {
+  const sleeper = new Int32Array(new SharedArrayBuffer(4));
+  let pid: number | undefined;
+  let allowed = 0;
+  const timer = setInterval(() => {
+    if (pid === undefined || !replays(pid)) {
+      pid = replayerOf(member);
+      allowed = pid === undefined ? 0 : bytesReadBy(pid);
+    }
+    const ends = isOver();
+    if (ends) clearInterval(timer);
+    allowed += BYTES_PER_TICK;
+    if (pid === undefined || (!ends && bytesReadBy(pid) > allowed)) return;
+    sendSignal(pid, 'SIGCONT');
+    if (ends) return;
+    // A timer could fire so late that the whole backlog is gone.
+    Atomics.wait(sleeper, 0, 0, 1);
+    sendSignal(pid, 'SIGSTOP');
+  }, TICK);
+}

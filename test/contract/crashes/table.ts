@@ -1,0 +1,93 @@
+/** The rows of the crash sweep. */
+import assert from 'node:assert/strict';
+import { combinations, coverPairs, type Combination } from '../../support/pairwise.js';
+
+/** What a member is before the crash. The third member streams, but is not entitled. */
+export type Role = 'primary' | 'sync' | 'third';
+const ROLES: readonly Role[] = ['primary', 'sync', 'third'];
+
+export const VALUES = {
+  members: [2, 3],
+  mode: ['async', 'strict'],
+  /** The first two are processes of the primary, whose pgcm keeps running. */
+  crash: [
+    'backend',
+    'postmaster',
+    'primary-host',
+    'sync-host',
+    'entitled-hosts',
+    'all-primary-first',
+    'all-sync-first',
+  ],
+  /** A late host returns once the others have settled without it. All hosts that are not named return at once. */
+  back: ['at-once', 'primary-late', 'primary-never', 'sync-late', 'sync-never'],
+  /** Of all standbys. */
+  replay: ['prompt', 'lagging'],
+  disk: ['sound', 'primary-garbage', 'primary-reverted', 'sync-garbage', 'sync-reverted', 'third-garbage'],
+} as const;
+
+export type Row = Combination<typeof VALUES>;
+
+const POWER_CUTS: Readonly<Record<Row['crash'], readonly Role[]>> = {
+  backend: [],
+  postmaster: [],
+  'primary-host': ['primary'],
+  'sync-host': ['sync'],
+  'entitled-hosts': ['sync', 'primary'],
+  'all-primary-first': ['primary', 'third', 'sync'],
+  'all-sync-first': ['sync', 'primary', 'third'],
+};
+
+export const nameOf = (row: Row): string => Object.values(row).join(' ');
+
+export const rolesOf = ({ members }: Row): readonly Role[] => ROLES.slice(0, members);
+
+/** The hosts that lose their power, in this order. */
+export const cutHostsOf = (row: Row): readonly Role[] =>
+  POWER_CUTS[row.crash].filter((role) => rolesOf(row).includes(role));
+
+export const absentOf = ({ back }: Row): Role | undefined => ROLES.find((role) => back.startsWith(role));
+
+export const damagedOf = ({ disk }: Row): Role | undefined => ROLES.find((role) => disk.startsWith(role));
+
+/** Whether PostgreSQL dies on this member. */
+export const dies = (row: Row, role: Role): boolean =>
+  role === 'primary' ? row.crash !== 'sync-host' : cutHostsOf(row).includes(role);
+
+/** Damage that nobody would read does not count, because such a row would cover its pairs only in name. */
+export function isFeasible(row: Row): boolean {
+  const [absent, damaged, cut] = [absentOf(row), damagedOf(row), cutHostsOf(row)];
+  if (row.members === 2 && (row.crash === 'entitled-hosts' || damaged === 'third')) return false;
+  if (absent !== undefined && !cut.includes(absent)) return false;
+  if (damaged === undefined) return true;
+  if (row.back === `${damaged}-never`) return false;
+  if (row.disk.endsWith('reverted')) return cut.includes(damaged);
+  return dies(row, damaged) || (damaged !== 'primary' && row.replay === 'lagging');
+}
+
+/** These dangers need more than two values to meet. */
+const DANGERS = [
+  // The successor meets the damage only when the primary has gone.
+  '3 async postmaster at-once lagging sync-garbage',
+  // The standbys have half a record more than the primary, and a long replay before it.
+  '3 async backend at-once lagging sound',
+  // The damaged primary is ready long before the standbys.
+  '3 async postmaster at-once lagging primary-garbage',
+  // The third member has more commits than the only entitled one that is there.
+  '3 strict all-sync-first primary-late prompt sound',
+  '3 async entitled-hosts sync-never prompt primary-reverted',
+  // Only the late member has the commits.
+  '2 async all-primary-first sync-late prompt primary-garbage',
+  // The most common events, which caution must not slow down.
+  '3 async primary-host primary-late prompt sound',
+  '3 strict all-sync-first at-once prompt sound',
+];
+
+const feasible = combinations(VALUES).filter(isFeasible);
+
+export const TABLE: readonly Row[] = coverPairs(
+  feasible,
+  DANGERS.map(
+    (name) => feasible.find((row) => nameOf(row) === name) ?? assert.fail(`${name} is not feasible`),
+  ),
+);

@@ -1,0 +1,8 @@
+import { seededShare } from '../support/share.js';
+import { waitsOf } from './crashes/rules.js';
+import { sweep } from './crashes/sweep.js';
+import { TABLE } from './crashes/table.js';
+
+const short = TABLE.filter((row) => waitsOf(row).length === 0);
+
+sweep(seededShare(short, Math.floor(short.length / 2)));

@@ -1,11 +1,7 @@
 import { seededShare } from '../support/share.js';
 import { sweep } from './crashes/sweep.js';
-import { nameOf, TABLE } from './crashes/table.js';
+import { rowsLike, TABLE } from './crashes/table.js';
 
 const pattern = process.env['PGCM_TEST_CRASHES'];
 
-sweep(
-  pattern === undefined
-    ? seededShare(TABLE, 4)
-    : TABLE.filter((row) => new RegExp(pattern).test(nameOf(row))),
-);
+sweep(pattern === undefined ? seededShare(TABLE, 4) : rowsLike(new RegExp(pattern)));

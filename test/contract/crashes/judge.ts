@@ -13,6 +13,7 @@ const REPAIR = 45_000;
 interface Status {
   readonly well: boolean;
   readonly wrong: readonly string[];
+  readonly unknown: readonly string[];
   readonly members: readonly { readonly name: string; readonly role: string }[];
 }
 
@@ -37,12 +38,13 @@ export class Judge {
   }
 
   get line(): string {
-    const { row, untilWrites, writers } = this.#scene;
+    const { row, untilBack, untilWrites, writers } = this.#scene;
     return [
       this.#hasCounted
         ? `lost ${this.#lost.size} of ${writers.acknowledged.size}, erased ${this.#erased.size}`
         : 'not counted',
       untilWrites === undefined ? 'no writes' : `writes after ${untilWrites.toFixed(1)} s`,
+      `hosts back after ${untilBack.toFixed(1)} s`,
       `led by ${this.#primary?.role ?? 'nobody'}`,
       this.#helped.length === 0 ? 'no human' : `a human for ${this.#helped.join(' and ')}`,
       ...waitsOf(row).map(({ reason }) => `may wait for ${reason}`),
@@ -55,7 +57,8 @@ export class Judge {
     const absent = absentOf(row);
     const inTime = rolesOf(row).filter((role) => role !== absent);
     const standing = await this.#settle(inTime, 1000 * longestOutage(row) + REPAIR);
-    const outage = (this.#commitsWait(standing) ? this.#primary?.after : scene.untilWrites) ?? Infinity;
+    const end = (this.#commitsWait(standing) ? this.#primary?.after : scene.untilWrites) ?? Infinity;
+    const outage = end - scene.untilBack;
     this.#require(
       outage <= longestOutage(row),
       `the outage took ${outage.toFixed(1)} s, and only ${longestOutage(row)} s have a reason`,
@@ -147,7 +150,12 @@ export class Judge {
 
   /** Asks once, and only in a long outage, because the command would slow down a short one. */
   async #checkOutage(present: readonly Role[]): Promise<void> {
-    if (this.#hasSeenOutage || this.#primary !== undefined || this.#scene.elapsed < 12) return;
+    if (
+      this.#hasSeenOutage ||
+      this.#primary !== undefined ||
+      this.#scene.elapsed < this.#scene.untilBack + 12
+    )
+      return;
     this.#hasSeenOutage = true;
     const { well, wrong } = await this.#status(present[0] ?? assert.fail());
     if ((await standingOf(this.#scene, present)) === undefined)
@@ -166,12 +174,12 @@ export class Judge {
     ];
     let said = '';
     const isTrue = async (): Promise<boolean> => {
-      const { well, wrong, members } = await this.#status(primary);
+      const { well, wrong, unknown, members } = await this.#status(primary);
       const primaries = members
         .filter(({ role }) => role === 'primary')
         .map((one) => one.name)
         .join();
-      said = JSON.stringify({ well, primaries, wrong });
+      said = JSON.stringify({ well, primaries, wrong, unknown });
       this.#require(
         !well || problems.length === 0,
         `status says that all is well without ${missing.join(' and ')}`,

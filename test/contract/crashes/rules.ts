@@ -4,7 +4,7 @@ import { absentOf, damagedOf, dies, type Role, type Row } from './table.js';
 /** The seconds for a restart and a promotion on a busy machine. Each wait below is longer, so a needless one shows. */
 const WORK = 20;
 
-/** For how many seconds after the crash a replay lags, unless clients can write earlier. */
+/** For how many seconds a replay goes on lagging, unless clients can write earlier. */
 export const LAG = 22;
 
 /** An entitled member is away, and the other one cannot know that it still has all its WAL. */

@@ -11,10 +11,22 @@ import { absentOf, cutHostsOf, damagedOf, rolesOf, type Role, type Row } from '.
 import { Writers } from './writers.js';
 
 /** A busy machine must not cause a failover of its own. */
-const PATIENT = { 'silence-timeout': '2s', 'postgres-timeout': '10s', 'etcd-timeout': '10s' };
+const PATIENT = {
+  'silence-timeout': '2s',
+  'postgres-timeout': '10s',
+  'etcd-timeout': '10s',
+  'health-check-timeout': '10s',
+};
 
 /** A damaged host boots first, so that it has the chance to take the role. */
-const HEAD_START = 3_000;
+const HEAD_START = 2_000;
+
+/** Starts pgcm, and waits for its first decision. */
+async function boot(host: NativeMember): Promise<void> {
+  const since = host.log.length;
+  host.start();
+  await host.logs(/^[a-z-]+: /, since);
+}
 
 /** A cluster under writers, to which the faults of one row happen. */
 export class Scene {
@@ -25,6 +37,8 @@ export class Scene {
   replicated: ReadonlySet<number> = new Set();
   /** The last id that was sent before the crash. */
   lastOldId = Infinity;
+  /** The seconds from the crash until pgcm ran on the hosts that return at once. The limits count from then. */
+  untilBack = Infinity;
   #crashedAt = Infinity;
   /** In the order of `rolesOf`. */
   #names: readonly string[] = [];
@@ -72,15 +86,16 @@ export class Scene {
       .filter((one) => one !== absentOf(row))
       .map((one) => this.member(one));
     if (damaged && returning.includes(damaged)) {
-      damaged.start();
+      await boot(damaged);
       await delay(HEAD_START);
     }
-    for (const host of returning) if (host !== damaged) host.start();
+    await Promise.all(returning.filter((host) => host !== damaged).map(boot));
+    this.untilBack = this.elapsed;
   }
 
   async #build(): Promise<void> {
     const { cluster, row } = this;
-    const settings = { ...PATIENT, 'sync-mode': row.mode };
+    const settings = { ...PATIENT, 'sync-mode': row.mode, 'failover-api-endpoints': undefined };
     for (let number = 1; number <= row.members; number += 1)
       cluster.addAs((place) => new NativeMember({ ...place, settings }), `pg0${number}`);
     const { status, stderr } = await cluster.member('pg01').pgcm('create');
@@ -103,7 +118,8 @@ export class Scene {
 
   async #lag(): Promise<void> {
     const primary = this.member('primary');
-    const isOver = (): boolean => this.#isRemoved || this.elapsed > LAG || this.untilWrites !== undefined;
+    const isOver = (): boolean =>
+      this.#isRemoved || this.elapsed > this.untilBack + LAG || this.untilWrites !== undefined;
     for (const standby of this.cluster.others(primary)) slowReplay(standby, isOver);
     await primary.ask(BACKLOG);
   }
@@ -132,6 +148,7 @@ export class Scene {
     await (hosts.length > 0 ? cutPower(hosts) : killProcess(primary, pid));
     this.#crashedAt = performance.now();
     this.lastOldId = this.writers.lastSent;
+    this.writers.pause = 100;
   }
 
   async story(): Promise<string> {

@@ -1,9 +1,12 @@
 import { readFileSync } from 'node:fs';
-import { sendSignal } from '../../../src/adapters/postgres/process/processes.js';
+import { activityOf, sendSignal } from '../../../src/adapters/postgres/process/processes.js';
 import type { NativeMember } from '../native-member.js';
 
 const TICK = 20;
 const BYTES_PER_TICK = 14_000;
+
+/** A longer pause could look like a replay that a query holds up. */
+const MOST_SKIPPED_TICKS = 10;
 
 /** Writes WAL for about 45 s of a slow replay. */
 export const BACKLOG = 'INSERT INTO bulk SELECT generate_series(1, 500000)';
@@ -24,9 +27,21 @@ function replayerOf({ postmaster }: NativeMember): number | undefined {
   return procFile(postmaster, `task/${postmaster}/children`).split(' ').map(Number).find(replays);
 }
 
+const sleeper = new Int32Array(new SharedArrayBuffer(4));
+
+/** Lets the process read a little. This blocks, because a timer could fire so late that the whole backlog is gone. */
+function step(pid: number): void {
+  const before = bytesReadBy(pid);
+  sendSignal(pid, 'SIGCONT');
+  for (let left = 5; left > 0; left -= 1) {
+    Atomics.wait(sleeper, 0, 0, 1);
+    if (bytesReadBy(pid) !== before || activityOf(pid)?.sleeps !== false) break;
+  }
+  sendSignal(pid, 'SIGSTOP');
+}
+
 /** Lets this member's replay advance slowly, also after a restart, until `isOver`. */
 export function slowReplay(member: NativeMember, isOver: () => boolean): void {
-  const sleeper = new Int32Array(new SharedArrayBuffer(4));
   let pid: number | undefined;
   let allowed = 0;
   const timer = setInterval(() => {
@@ -36,12 +51,10 @@ export function slowReplay(member: NativeMember, isOver: () => boolean): void {
     }
     const ends = isOver();
     if (ends) clearInterval(timer);
-    allowed += BYTES_PER_TICK;
-    if (pid === undefined || (!ends && bytesReadBy(pid) > allowed)) return;
-    sendSignal(pid, 'SIGCONT');
-    if (ends) return;
-    // A timer could fire so late that the whole backlog is gone.
-    Atomics.wait(sleeper, 0, 0, 1);
-    sendSignal(pid, 'SIGSTOP');
+    if (pid === undefined) return;
+    const read = bytesReadBy(pid);
+    allowed = Math.max(allowed, read - MOST_SKIPPED_TICKS * BYTES_PER_TICK) + BYTES_PER_TICK;
+    if (ends) sendSignal(pid, 'SIGCONT');
+    else if (read <= allowed) step(pid);
   }, TICK);
 }

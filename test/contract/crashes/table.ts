@@ -81,6 +81,9 @@ const DANGERS = [
   // The most common events, which caution must not slow down.
   '3 async primary-host primary-late prompt sound',
   '3 strict all-sync-first at-once prompt sound',
+  '3 async all-primary-first at-once lagging sound',
+  '2 async primary-host at-once lagging sound',
+  '3 strict sync-host at-once prompt sound',
 ];
 
 const feasible = combinations(VALUES).filter(isFeasible);
@@ -91,3 +94,9 @@ export const TABLE: readonly Row[] = coverPairs(
     (name) => feasible.find((row) => nameOf(row) === name) ?? assert.fail(`${name} is not feasible`),
   ),
 );
+
+/** The rows of the table whose names match. If there is none, the other feasible rows that do. */
+export function rowsLike(pattern: RegExp): readonly Row[] {
+  const matches = (row: Row): boolean => pattern.test(nameOf(row));
+  return (TABLE.some(matches) ? TABLE : feasible).filter(matches);
+}

@@ -14,6 +14,8 @@ export class Writers {
   /** When each id was acknowledged, as by `performance.now()`. */
   readonly acknowledged = new Map<number, number>();
   lastSent = 0;
+  /** The milliseconds between two commits of a client. */
+  pause = 20;
   readonly #clients = new Set<Client>();
   #running: readonly Promise<void>[] = [];
   #isStopped = false;
@@ -47,7 +49,7 @@ export class Writers {
       const [id, before] = [(this.lastSent += 1), warnings];
       await client.query(`INSERT INTO written VALUES (${id})`);
       if (warnings === before) this.acknowledged.set(id, performance.now());
-      await delay(20);
+      await delay(this.pause);
     }
   }
 

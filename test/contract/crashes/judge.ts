@@ -88,7 +88,13 @@ export class Judge {
       else this.#primary ??= { role: found.primary, after: scene.elapsed };
       return found?.isSettled === true && !found.keepers.some((role) => this.#helped.includes(role));
     };
-    await eventually(isSettled, { limit, every: 300, what: `${present.join(', ')} form a cluster` });
+    await eventually(isSettled, { limit, every: 300, what: `${present.join(', ')} form a cluster` }).catch(
+      async (error: unknown) => {
+        if (found === undefined) throw error;
+        await this.#checkRows(present, found);
+        assert.fail(`${String(error)}. They stand at ${JSON.stringify(found)}`);
+      },
+    );
     const standing = found ?? assert.fail();
     if (!this.#commitsWait(standing)) await scene.writers.write(10);
     return standing;

@@ -30,6 +30,7 @@ const absences: Record<DecisionName, Absence> = {
   'left-alone': outside,
   maintenance: outside,
   restarted: 'it only explains a wait. forgetting.ts covers that wait',
+  stuck: 'this model has no damaged WAL',
   fetch: 'forgetting.ts covers it',
   'kept-commits': 'forgetting.ts covers a disk that loses WAL',
   'ordered-discard': 'forgetting.ts covers a disk that loses WAL',

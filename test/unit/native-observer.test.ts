@@ -879,6 +879,21 @@ describe('a member whose disk may have lost WAL', () => {
     assert.deepEqual([await host.decides(), await after(host)], ['standby', 'standby']);
   });
 
+  it('restarts once if its replay stands at damage, and only beside a working primary', async () => {
+    const host = await restarted('pg02');
+    host.reports({});
+    host.observer.stream.follows = host.shared.upstream('pg01');
+    host.comparison = { kind: 'fits', isStuck: true };
+    assert.equal(await after(host, 2_000).then(() => after(host)), 'stuck');
+    says(host, 'pg01');
+    assert.equal(await host.decides(), 'restarted');
+    host.reports({});
+    host.state = stopped;
+    await host.look();
+    [host.state, host.comparison] = [running, { kind: 'fits' }];
+    assert.deepEqual([await host.decides(), await after(host, 2_000)], ['standby', 'standby']);
+  });
+
   it('keeps its commits until they are given up, or it is the primary', async () => {
     const host = await new Host('pg02').begin();
     [host.role, host.files.note] = [at(0x200n), { ...commits(3), isGivenUp: false }];

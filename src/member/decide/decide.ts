@@ -54,9 +54,9 @@ export interface View {
   readonly primary: 'works' | 'lost' | 'unknown';
   /**
    * The replication state of a standby. `differs`: it has WAL that the primary never had. `elsewhere`: it is configured
-   * to stream from a member that is not the primary. `fits`: neither is the case.
+   * to stream from a member that is not the primary. `stuck`: its replay stands at damage. `fits`: none of these.
    */
-  readonly stream: 'fits' | 'elsewhere' | 'differs';
+  readonly stream: 'fits' | 'elsewhere' | 'differs' | 'stuck';
   /**
    * True if all of these conditions hold:
    * - The record lists this standby as promotable.
@@ -326,6 +326,12 @@ export const decisions = [
     when: { primary: 'works', stream: 'elsewhere' },
     action: 'follow',
     why: 'another member is the primary now',
+  },
+  {
+    name: 'stuck',
+    when: { primary: 'works', stream: 'stuck' },
+    action: 'restart',
+    why: 'WAL that this standby has received is damaged. After a restart, it gets that WAL again. Check its disk',
   },
   {
     name: 'outdated',

@@ -110,6 +110,7 @@ export class StreamCheck {
     if (known === undefined || now - known.at > COMPARE_EVERY) {
       this.#compare(upstream, record.timeline, signal);
     }
+    if (known?.result.kind === 'fits' && known.result.isStuck === true) return 'stuck';
     return known?.result.kind === 'differs' ? 'differs' : 'fits';
   }
 

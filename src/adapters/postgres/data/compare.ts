@@ -9,6 +9,7 @@ import { textOf, withConnection } from '../client/connection.js';
 import { readControlFile, type DataControlFile } from './control-file.js';
 import { LocalWal } from '../wal/local-wal.js';
 import { labelledStart, NeededWal } from '../wal/needed-wal.js';
+import { readWal } from '../wal/wal-reader.js';
 import { beginOf } from '../wal/wal-segment.js';
 import type { ServerOptions } from '../options.js';
 import { readPrimaryWal, readWalParts, type PrimaryWal, type WalPart } from '../wal/primary-wal.js';
@@ -37,6 +38,8 @@ export interface DataEnd {
   readonly redo?: bigint;
   /** What a standby that accepts connections does: it waits for WAL, replays it, or may be in its restore_command. */
   readonly replay?: 'idle' | 'busy' | 'restoring';
+  /** How far such a standby has received WAL since its start. */
+  readonly received?: bigint | undefined;
 }
 
 /**
@@ -210,7 +213,8 @@ async function compareWal(
     return { kind: 'differs', why };
   }
   const isRemoved = needs < wal.flushed && parts.slice(before.length).every((part) => part === undefined);
-  if (!isRemoved) return { kind: 'fits' };
+  if (!isRemoved)
+    return { kind: 'fits', ...((await standsAtDamage(options, end, wal, signal)) && { isStuck: true }) };
   const missing = `${primary.name} has removed the WAL that follows ${formatPosition(needs)}`;
   if (end.mayHaveMore || (hasMore && end.replay === 'idle'))
     return {
@@ -220,6 +224,20 @@ async function compareWal(
       ...(end.replay === 'busy' && { isReplaying: true }),
     };
   return { kind: 'differs', why: missing, needsCopy: true, lacksWalAfter: needs };
+}
+
+async function standsAtDamage(
+  { dataDirectory }: ServerOptions,
+  { replay, position, received = 0n, segmentSize }: DataEnd,
+  { timeline, history }: PrimaryWal,
+  signal: AbortSignal,
+): Promise<boolean> {
+  if (replay !== 'idle' || received <= position) return false;
+  const source = new LocalWal(dataDirectory, segmentSize).source(timeline, history);
+  // Half a record at a fork is not on the primary's timeline.
+  const fork = history.find((one) => one.position >= position)?.position ?? received;
+  const written = fork < received ? fork : received;
+  return (await readWal(source, position, { signal, written, until: position + 1n })).why === 'damage';
 }
 
 /** Compares the WAL just before `end` with the primary's. The result is `unknown` if one of them no longer has it. */
@@ -373,7 +391,7 @@ export async function endOfStandby(options: ServerOptions, signal: AbortSignal):
        AND wait_event IN ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval')`,
     );
     const [row] = await connection.query(
-      `SELECT coalesce(pg_last_wal_replay_lsn(), '0/0')::text AS position,
+      `SELECT coalesce(pg_last_wal_replay_lsn(), '0/0')::text AS position, pg_last_wal_receive_lsn()::text AS received,
               (SELECT bytes_per_wal_segment FROM pg_control_init()) AS size,
               current_setting('restore_command') <> '' AS restores, current_setting('archive_command') AS command`,
     );
@@ -392,6 +410,7 @@ export async function endOfStandby(options: ServerOptions, signal: AbortSignal):
       timeline: Number(system?.['timeline']),
       segmentSize: Number(row?.['size']),
       mayHaveMore: work === 'restoring' || isOwnArchive(options, textOf(row?.['command'])),
+      received: parsePosition(textOf(row?.['received'])),
       replay: idle === undefined ? work : 'idle',
     };
   });

@@ -9,7 +9,7 @@ export const core = new RegExp(
     'member/replication/(?!replication-log).*',
     'domain/replication/(entitlement.*|synchronous-names)',
     'member/observe/wal/.*',
-    'domain/replication/lost-wal',
+    'domain/replication/(lost-wal|ancestry)',
     // The rules that allow destroying data, and their callers.
     'domain/permits/.*',
     'domain/backup/backup-(retention|ranges)',

@@ -31,6 +31,8 @@ export const plants: ReadonlyMap<string, Plant> = new Map([
     'forgetful-disk',
     edit('member/observe/wal/wal-watch', '!this.proof.isProven', 'false'),
   ),
+  // It does not fetch the longer WAL of a member that is not entitled.
+  plant('donor-ignored', 'longest-wal', edit('member/observe/wal/contest', '!mayFetch', 'true')),
   // The record does not say that the new primary may have lost WAL.
   plant('doubt-not-noted', 'late-proof', edit('member/act/promotion', 'unproven && { unproven }', '{}')),
   // A standby is entitled while its WAL is still on the way.

@@ -5,8 +5,8 @@ import { oneOf } from './stages.js';
 const fixed = oneOf(
   'simulation: .*',
   'acceptance: (upgrade|newest|torture|lost-hosts|standby-lost|hanging-disk|switchover|hold|agent|patroni-switchover|package)',
-  'contract: native-(archive|from-backup|handover|hazards|network|operations|takeover|without-etcd)',
-  'contract: (server-(archive-.*|compare|copy)|restore-safety|recovery-wal|diverged-standby|names-lock)',
+  'contract: native-(archive|crashes|from-backup|handover|hazards|network|operations|takeover|without-etcd)',
+  'contract: (server-(archive-.*|compare|copy)|restore-safety|recovery-wal|wal-sectors|diverged-standby|names-lock)',
   'contract: (agent-promotion|etcd-(lock|restore|rights)|hold-timeout|read-only-endpoint|renew|web-page)',
   'contract on \\w+: (etcd-facts|pgbouncer-contract|replication-manager)',
   'upgrade from 15: native-upgrade',

@@ -37,7 +37,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'failover',
     [
-      'native|native-(hazards|logins|lost-slot|lost-wal|rebuild|network|serving|settings|starting|twin|without-etcd)',
+      'native|native-(crashes|hazards|logins|lost-slot|lost-wal|rebuild|network|serving|settings|starting|twin|without-etcd)',
       'regression-suite|torture|standby-lost|reverted-disks|hanging-disk|slow-disks|far-apart|idle-and-busy|watchdog|dependencies',
       'idle-counts|diverged-standby|failover-slots|full-disk-names|names-lock|replication-manager|synchronous-names',
     ],
@@ -49,7 +49,7 @@ export const subjects: readonly Subject[] = [
     'PostgreSQL',
     [
       'server-(?!archive|own-archive|first-rules).*',
-      'postgres(-.*)?|disk-probe|wal-disk|login-probes|stop-postgres',
+      'postgres(-.*)?|disk-probe|wal-(disk|sectors)|login-probes|stop-postgres',
     ],
     postgres(
       'server files options client/ data/ disk/ process/ promotion/ replication/ settings/ slots/ wal/',

@@ -1,6 +1,6 @@
 import type { Shape } from '../cluster.js';
 import { maintenance, rollingRestart } from './administration.js';
-import { forgetfulDisk, lateProof } from './bad-disks.js';
+import { forgetfulDisk, lateProof, longestWal } from './bad-disks.js';
 import * as failovers from './failovers.js';
 import { scenarioNameOf, type ScenarioName } from './names.js';
 import type { Stage } from './stage.js';
@@ -39,6 +39,7 @@ const scenarios: Readonly<Record<ScenarioName, Scenario>> = {
   'slow-hardware': { play: slowHardware },
   'forgetful-disk': { play: forgetfulDisk },
   'late-proof': { play: lateProof, shape: { options: { 'sync-standbys': 1 } } },
+  'longest-wal': { play: longestWal, shape: { members: 3, options: { 'sync-standbys': 1 } } },
   ambush: { play: ambush },
   storm: { play: storm },
 };

@@ -35,10 +35,29 @@ export async function forgetfulDisk(stage: Stage): Promise<void> {
   }
 }
 
-/** The other entitled member stays away, so the cluster starts without some commits. */
+/** The other entitled member stays away, but the third member has most of what the bad disk has lost. */
+export async function longestWal(stage: Stage): Promise<void> {
+  const { cluster, world } = stage;
+  const third = cluster.members.find(({ host }) => cluster.record?.entitled.has(host.name) !== true);
+  const timeline = cluster.record?.timeline;
+  await blackout(stage, world.chance(0.5) ? stage.primary : successor(stage));
+  const last = third?.data?.last;
+  await stage.until(
+    () => cluster.record?.timeline !== timeline && cluster.record?.entitled.size === 2,
+    'the two members form a protected cluster',
+    90_000,
+  );
+  expect(last !== undefined && cluster.primary?.data?.has(last) === true, 'the primary has the longest WAL');
+  stage.endFaults();
+  cluster.hasAdministrator = true;
+}
+
+/** The only other member with the last commits stays away, so the cluster starts without them. */
 export async function lateProof(stage: Stage): Promise<void> {
   const { cluster, world } = stage;
   const { ledger } = cluster;
+  for (const host of stage.standbys)
+    if (cluster.record?.entitled.has(host.name) !== true) stage.strike('freeze', host, 'postgres');
   const [absent] = await blackout(stage, world.chance(0.5) ? stage.primary : successor(stage));
   await stage.until(() => ledger.stranded !== undefined, 'the cluster starts without the absent member');
   stage.endFaults();

@@ -25,6 +25,7 @@ export const ROTATION = [
   'storm',
   'forgetful-disk',
   'late-proof',
+  'longest-wal',
   'ambush',
   'storm',
   'ambush',

@@ -59,12 +59,12 @@ export function sweepSectors(parts: number): void {
       return all.filter((at) => at <= start || at >= end);
     }
 
-    async function whileReplaced(at: number, bytes: Buffer, check: () => Promise<void>): Promise<void> {
+    async function whileReplaced(at: number, bytes: Buffer, check: () => Promise<unknown>): Promise<void> {
       overwrite(sample.data, at, bytes);
       await check().finally(() => overwrite(sample.data, at, sample.bytes(at, at + bytes.length)));
     }
 
-    const whileCut = (at: number, rest: typeof zeros, check: () => Promise<void>): Promise<void> =>
+    const whileCut = (at: number, rest: typeof zeros, check: () => Promise<unknown>): Promise<void> =>
       whileReplaced(at, rest(at, floor(sample.to, PAGE) + 2 * PAGE), check);
 
     /** A switch is complete without its padding. */
@@ -147,7 +147,7 @@ export function sweepSectors(parts: number): void {
             await checkArchive(at, end);
             // On the last page, no later header can expose a wrong length.
             const cut = floor(at, PAGE) + PAGE;
-            if (cut < sample.to) await whileCut(cut, oldWal, async () => void (await checkDamage(at, cut)));
+            if (cut < sample.to) await whileCut(cut, oldWal, () => checkDamage(at, cut));
           });
       });
 

@@ -1,5 +1,5 @@
 /** What docs/high-availability.md allows after a crash. Any other wait, loss or need of a human is a failure. */
-import { absentOf, damagedOf, dies, type Role, type Row } from './table.js';
+import { absentOf, damagedOf, dies, hasShortBacklog, type Role, type Row } from './table.js';
 
 /** The seconds for a restart and a promotion on a busy machine. Each wait below is longer, so a needless one shows. */
 const WORK = 20;
@@ -19,7 +19,7 @@ function needsReplay(row: Row): boolean {
   const needsSuccessor = absentOf(row) === 'primary' || damagedOf(row) === 'primary';
   // PostgreSQL connects to a primary only after it has replayed its own WAL.
   const keepsStream = !dies(row, 'primary') && row.members === 3;
-  return needsSuccessor || (row.mode === 'strict' && !keepsStream);
+  return needsSuccessor || hasShortBacklog(row) || (row.mode === 'strict' && !keepsStream);
 }
 
 interface Wait {

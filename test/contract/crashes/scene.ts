@@ -6,8 +6,8 @@ import type { NativeCluster } from '../native-cluster.js';
 import { NativeMember } from '../native-member.js';
 import { beginLoad, cutPower, killProcess, sectorOfNextRecord, snapshot } from './faults.js';
 import { LAG } from './rules.js';
-import { BACKLOG, slowReplay } from './slow-replay.js';
-import { absentOf, cutHostsOf, damagedOf, rolesOf, type Role, type Row } from './table.js';
+import { slowReplay } from './slow-replay.js';
+import { absentOf, cutHostsOf, damagedOf, hasShortBacklog, rolesOf, type Role, type Row } from './table.js';
 import { Writers } from './writers.js';
 
 /** A busy machine must not cause a failover of its own. */
@@ -121,7 +121,9 @@ export class Scene {
     const isOver = (): boolean =>
       this.#isRemoved || this.elapsed > this.untilBack + LAG || this.untilWrites !== undefined;
     for (const standby of this.cluster.others(primary)) slowReplay(standby, isOver);
-    await primary.ask(BACKLOG);
+    // 16 MB or 64 MB of WAL.
+    const rows = hasShortBacklog(this.row) ? 250_000 : 1_000_000;
+    await primary.ask(`INSERT INTO bulk SELECT generate_series(1, ${rows})`);
   }
 
   async #replicate(): Promise<void> {

@@ -8,9 +8,6 @@ const BYTES_PER_TICK = 14_000;
 /** A longer pause could look like a replay that a query holds up. */
 const MOST_SKIPPED_TICKS = 10;
 
-/** 64 MB of WAL. Most of it must outlast the lag, because pgcm expects the last segment to take only a moment. */
-export const BACKLOG = 'INSERT INTO bulk SELECT generate_series(1, 1000000)';
-
 function procFile(pid: number, name: string): string {
   try {
     return readFileSync(`/proc/${pid}/${name}`, 'utf8');

@@ -54,6 +54,9 @@ export const damagedOf = ({ disk }: Row): Role | undefined => ROLES.find((role) 
 export const dies = (row: Row, role: Role): boolean =>
   role === 'primary' ? row.crash !== 'sync-host' : cutHostsOf(row).includes(role);
 
+/** With less than a segment to replay, a standby begins its promotion at once, and meets the damage during it. */
+export const hasShortBacklog = (row: Row): boolean => row.disk === 'sync-garbage' && !dies(row, 'sync');
+
 /** Damage that nobody would read does not count, because such a row would cover its pairs only in name. */
 export function isFeasible(row: Row): boolean {
   const [absent, damaged, cut] = [absentOf(row), damagedOf(row), cutHostsOf(row)];

@@ -145,7 +145,7 @@ describe('a primary at which logins fail', () => {
       assert.equal(serving.unserved, describeAccess({ cause }));
       await setTimeout(21_000);
       assert.equal(serving.cannotServe, false);
-      assert.match(serving.unserved ?? '', /because no standby has taken over$/);
+      assert.match(serving.unserved, /because no standby has taken over$/);
     });
 
   for (const cause of ['lock', 'lock-table', 'full', 'overload', 'refused', 'closed', 'silent'] as const)

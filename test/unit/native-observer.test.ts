@@ -631,6 +631,15 @@ describe('a member whose disk may have lost WAL', () => {
     assert.equal(await after(host, 20_000), 'lost');
   });
 
+  it('takes the withdrawal of a report of progress for no advance', async () => {
+    const host = await restarted('pg01');
+    await host.look();
+    says(host, 'pg02', { progress: '1', walEnd: 0x300n });
+    assert.equal(await after(host, 80_000), 'restarted');
+    says(host, 'pg02', { walEnd: 0x300n });
+    assert.equal(await after(host, 11_000), 'lost');
+  });
+
   it('stops waiting for a replay that keeps crashing, although its reports differ each time', async () => {
     const host = await restarted('pg01');
     const decisions = [];

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { eventually } from '../../support/eventually.js';
-import { lacksWitness, longestOutage, mayKeepCommits, waitsOf } from './rules.js';
+import { knowsOfLoss, lacksWitness, longestOutage, mayKeepCommits, waitsOf } from './rules.js';
 import type { Scene } from './scene.js';
 import { standingOf, type Standing } from './standing.js';
 import { absentOf, damagedOf, rolesOf, type Role } from './table.js';
@@ -47,6 +47,7 @@ export class Judge {
       `hosts back after ${untilBack.toFixed(1)} s`,
       `led by ${this.#primary?.role ?? 'nobody'}`,
       this.#helped.length === 0 ? 'no human' : `a human for ${this.#helped.join(' and ')}`,
+      ...(knowsOfLoss(row) ? ['waits for the primary, or for a human'] : []),
       ...waitsOf(row).map(({ reason }) => `may wait for ${reason}`),
     ].join('; ');
   }
@@ -56,6 +57,29 @@ export class Judge {
     const { row } = scene;
     const absent = absentOf(row);
     const inTime = rolesOf(row).filter((role) => role !== absent);
+    await (knowsOfLoss(row) ? this.#expectRefusal() : this.#expectService(inTime));
+    if (absent === undefined || row.back.endsWith('never')) return;
+    scene.member(absent).start();
+    await this.#inspect(rolesOf(row), await this.#settle(rolesOf(row), REPAIR));
+  }
+
+  async #expectRefusal(): Promise<void> {
+    const scene = this.#scene;
+    const sync = scene.member('sync');
+    const hasResigned = async (): Promise<boolean> =>
+      (await scene.cluster.record())?.entitled.has(sync.name) === false && (await sync.role()) === 'standby';
+    await eventually(hasResigned, { limit: 1000 * longestOutage(scene.row) + REPAIR, every: 300 });
+    const { well, wrong } = await this.#status('sync');
+    this.#require(!well && wrong.length > 0, 'status names no problem, although there is no primary');
+    this.#require(
+      scene.untilWrites === undefined,
+      'a member that knows of its loss has acknowledged a commit',
+    );
+  }
+
+  async #expectService(inTime: readonly Role[]): Promise<void> {
+    const scene = this.#scene;
+    const { row } = scene;
     const standing = await this.#settle(inTime, 1000 * longestOutage(row) + REPAIR);
     const end = (this.#commitsWait(standing) ? this.#primary?.after : scene.untilWrites) ?? Infinity;
     const outage = end - scene.untilBack;
@@ -66,9 +90,6 @@ export class Judge {
     await this.#inspect(inTime, standing);
     if (row.mode === 'strict' && inTime.length === 1)
       this.#require(scene.untilWrites === undefined, 'a commit was acknowledged without a standby');
-    if (absent === undefined || row.back.endsWith('never')) return;
-    scene.member(absent).start();
-    await this.#inspect(rolesOf(row), await this.#settle(rolesOf(row), REPAIR));
   }
 
   #require(holds: boolean, complaint: string): void {

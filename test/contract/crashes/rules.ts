@@ -11,8 +11,12 @@ export const LAG = 22;
 function promotesUnproven(row: Row): boolean {
   if (absentOf(row) === undefined) return false;
   const other = absentOf(row) === 'primary' ? 'sync' : 'primary';
-  return dies(row, other) || damagedOf(row) === other;
+  return dies(row, other);
 }
+
+/** The only successor has kept running, and so knows that it lacks commits. Nobody leads until the primary is back. */
+export const knowsOfLoss = (row: Row): boolean =>
+  absentOf(row) === 'primary' && damagedOf(row) === 'sync' && !dies(row, 'sync');
 
 function needsReplay(row: Row): boolean {
   if (row.replay === 'prompt') return false;

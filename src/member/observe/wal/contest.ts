@@ -116,9 +116,10 @@ export class WalContest {
     // A member withdraws its progress whenever its PostgreSQL starts again.
     if (progress !== undefined && !heard.showsProgress) heard.stretches += 1;
     heard.showsProgress = progress !== undefined;
-    const news = [...figures, heard.stretches > MAX_STRETCHES ? undefined : progress].join();
-    if (!heard.news.has(news)) heard.at = monotonic();
-    heard.news.add(news);
+    const known = heard.news.size;
+    heard.news.add(figures.join());
+    if (progress !== undefined && heard.stretches <= MAX_STRETCHES) heard.news.add(progress);
+    if (heard.news.size > known) heard.at = monotonic();
     return monotonic() - heard.at;
   }
 }

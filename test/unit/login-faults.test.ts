@@ -7,7 +7,7 @@ import { causeOfError, describeAccess, type AccessCause } from '../../src/domain
 import type { LoginOutcome } from '../../src/domain/checks/serving.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import { LoginCheck } from '../../src/member/observe/login-check.js';
-import { LoginComparison } from '../../src/member/observe/login-comparison.js';
+import { LoginComparison } from '../../src/member/decide/login-comparison.js';
 import { ServingCheck, type ServingCheckOptions } from '../../src/member/observe/serving-check.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';

@@ -6,7 +6,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
 import { nextBeat, onBeat } from '../../util/time/beat.js';
-import type { LoginComparison, LoginFault } from './login-comparison.js';
+import type { LoginComparison, LoginFault } from '../decide/login-comparison.js';
 
 export interface LoginCheckOptions {
   readonly probes: LoginProbes;

@@ -6,7 +6,7 @@ import { lacksStandby } from '../observe/cut-off.js';
 import { DiskCheck } from '../observe/disk-check.js';
 import { HostWatch } from '../observe/host-watch.js';
 import { LoginCheck } from '../observe/login-check.js';
-import { LoginComparison } from '../observe/login-comparison.js';
+import { LoginComparison } from '../decide/login-comparison.js';
 import { Observer } from '../observe/observer.js';
 import { OwnPromotion } from '../observe/own-promotion.js';
 import { Peers } from '../observe/peers.js';

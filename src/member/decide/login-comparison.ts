@@ -8,7 +8,7 @@ import type { AdmissionProbes } from '../../domain/checks/serving.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import type { SharedState } from '../shared.js';
-import { FOLLOWS_WITHIN, successorsOf, whyNoSuccessor } from '../decide/successors.js';
+import { FOLLOWS_WITHIN, successorsOf, whyNoSuccessor } from './successors.js';
 
 export interface LoginComparisonOptions {
   readonly member: string;

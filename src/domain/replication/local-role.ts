@@ -1,7 +1,7 @@
 import type { Milliseconds } from '../time.js';
 import type { AccessFailure } from '../checks/server-access.js';
 
-export interface WalSender {
+export interface StreamSource {
   readonly host: string;
   readonly port: number;
 }
@@ -30,7 +30,7 @@ export interface LocalAnswer {
   /** The timeline of the WAL that it receives. */
   readonly received?: number;
   /** The server from which it receives WAL. */
-  readonly sender?: WalSender;
+  readonly sender?: StreamSource;
   /**
    * How far this standby's clock is ahead of its upstream server's clock. Negative if it is behind. The value
    * includes the network latency.

@@ -6,7 +6,7 @@ import {
   type ServerAccess,
   type ServerProcess,
 } from '../../domain/checks/server-access.js';
-import type { LocalAnswer, LocalRoles, WalSender } from '../../domain/replication/local-role.js';
+import type { LocalAnswer, LocalRoles, StreamSource } from '../../domain/replication/local-role.js';
 import type { Server } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -30,7 +30,7 @@ export interface RunningServer {
 /** Finds out the state of a PostgreSQL whose postmaster runs, whether or not pgcm can log in. */
 export class AccessWatch {
   readonly #options: AccessWatchOptions;
-  readonly #isDonor: (sender: WalSender) => boolean;
+  readonly #isDonor: (sender: StreamSource) => boolean;
   /** The postmaster to which the other fields belong. */
   #run: string | undefined;
   #last: RunningServer | undefined;
@@ -38,7 +38,7 @@ export class AccessWatch {
   #unansweredSince: Milliseconds | undefined;
 
   /** @param isDonor whether this server is a member other than the primary */
-  constructor(options: AccessWatchOptions, isDonor: (sender: WalSender) => boolean) {
+  constructor(options: AccessWatchOptions, isDonor: (sender: StreamSource) => boolean) {
     this.#options = options;
     this.#isDonor = isDonor;
   }

@@ -3,7 +3,7 @@ import type { SortVerdict } from '../../domain/checks/sort-order.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { memberIn } from '../../domain/operations/spec.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
-import type { LocalAnswer, PostgresSnapshot, WalSender } from '../../domain/replication/local-role.js';
+import type { LocalAnswer, PostgresSnapshot, StreamSource } from '../../domain/replication/local-role.js';
 import type { MemberWal } from '../../domain/replication/own-wal.js';
 import type { Fitness, Server, ServerState } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -229,7 +229,7 @@ export class Observer {
     return { view, local: { ...local, advice, unfit: barred ?? unfit, ...code, ...sorts, ...wal.local } };
   }
 
-  #isDonor({ host, port }: WalSender): boolean {
+  #isDonor({ host, port }: StreamSource): boolean {
     const { coordination, trusted } = this.#options.shared;
     const names = coordination?.members
       .filter((one) => one.address === host && one.port === port)

@@ -13,7 +13,7 @@ export interface OwnEndOptions {
 }
 
 /** A PostgreSQL in recovery. If it accepts no connections, it tells no positions. */
-export interface Replay {
+export interface ReplaySighting {
   /** See `Server.run`. */
   readonly run: string | undefined;
   /** Whether it has got to the end of the files with which it started. */
@@ -24,7 +24,7 @@ export interface Replay {
 }
 
 export interface WalHolder {
-  readonly replay: Replay | undefined;
+  readonly replay: ReplaySighting | undefined;
   /** Whether it could take the role if it were entitled, at least after its replay. */
   readonly couldServe: boolean;
   /** False if its WAL may not be the cluster's. */
@@ -57,7 +57,7 @@ export class OwnEnd {
     return { walEnd: 0n, walOffer: this.#offer(record, holder, signal) };
   }
 
-  #end({ timeline, highest }: Entitlement, replay: Replay, signal: AbortSignal): bigint | undefined {
+  #end({ timeline, highest }: Entitlement, replay: ReplaySighting, signal: AbortSignal): bigint | undefined {
     const { wal } = this.#options;
     const { run, hasReadAll, position, replayed = position } = replay;
     const known = hasReadAll ? position : undefined;

@@ -7,7 +7,7 @@ import type { SharedState } from '../../shared.js';
 import type { LocalView } from '../local-view.js';
 import { WalContest } from './contest.js';
 import { OwnCommits } from './own-commits.js';
-import type { Replay } from './own-end.js';
+import type { ReplaySighting } from './own-end.js';
 import { WalProof } from './proof.js';
 
 export interface WalWatchOptions {
@@ -94,7 +94,7 @@ export class WalWatch {
   }
 }
 
-function replayOf(run: string | undefined, { local, answer }: WalSighting): Replay | undefined {
+function replayOf(run: string | undefined, { local, answer }: WalSighting): ReplaySighting | undefined {
   const { recovery = 'none' } = local;
   if (answer === undefined && recovery === 'none') return undefined;
   const hasReadAll = answer === undefined ? recovery === 'waits' : answer.readsOwnWal !== true;

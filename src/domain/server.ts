@@ -48,10 +48,10 @@ export interface LostData {
 /** How the data of this member compares with the data of a primary. */
 export type Comparison =
   /**
-   * The primary has all changes that this member has. So this member can stream from the primary. `isStuck` says that
+   * The primary has all changes that this member has. So this member can stream from the primary. `stuckAt` is set if
    * its replay stands at damage in WAL that it has received. PostgreSQL asks for that WAL again only after a restart.
    */
-  | { readonly kind: 'fits'; readonly isStuck?: true }
+  | { readonly kind: 'fits'; readonly stuckAt?: bigint }
   /**
    * This member cannot stream from the primary, for one of two reasons:
    * - This member has WAL that the primary never had. Try `rewind`. If it cannot repair the data, use `copy`.

@@ -97,10 +97,10 @@ describe("what a member's files say about its WAL", () => {
       Promise.all([
         wal.reachOf(timeline, replayed, never),
         wal.endOf(timeline, undefined, never),
-        wal.offer(timeline, received, never),
+        wal.offer({ timeline, position: replayed }, received, never),
       ]);
     assert.deepEqual(await figures(), [received, received, received]);
-    assert.equal(await wal.offer(timeline + 1, received, never), 0n);
+    assert.equal(await wal.offer({ timeline: timeline + 1, position: replayed }, received, never), 0n);
 
     spoil(next.options.dataDirectory, sector);
     const [reach, end, offer] = await figures();

@@ -698,6 +698,17 @@ describe('a member whose disk may have lost WAL', () => {
     assert.deepEqual([await end(), await settled()], [undefined, 0x190n]);
   });
 
+  it('makes no claim while its own replay advances, even after the wait for a silent member', async () => {
+    const host = await restarted('pg02');
+    [host.host, host.role, host.files.end] = ['silent', at(0x180n, { readsOwnWal: true }), 0x200n];
+    for (const progress of ['1', '2', '3']) {
+      says(host, 'pg02', { progress });
+      assert.equal(await after(host, 20_000), 'restarted');
+    }
+    host.role = at(0x200n);
+    assert.equal(await host.decides(), 'lost');
+  });
+
   it('does not count half a record', async () => {
     const host = await restarted('pg02');
     says(host, 'pg01');
@@ -787,6 +798,12 @@ describe('a member whose disk may have lost WAL', () => {
         hears(host, { pg01: { walEnd: 0x180n }, pg03: report });
         assert.deepEqual([await after(host, limit - 500), await after(host)], ['restarted', 'lost']);
       });
+
+    it('fetches its WAL after all, if a better candidate never claims', async () => {
+      const host = await restarted('pg01');
+      hears(host, { pg02: { walEnd: 0x280n }, pg03: { walOffer: 0x300n } });
+      assert.equal(await after(host, 91_000), 'fetch');
+    });
 
     it('fetches nothing after pgcm adopt, or if it has kept its WAL', async () => {
       const [adopted, proven] = [await restarted('pg01'), await restarted('pg02')];
@@ -892,15 +909,16 @@ describe('a member whose disk may have lost WAL', () => {
     const host = await restarted('pg02');
     host.reports({});
     host.observer.stream.follows = host.shared.upstream('pg01');
-    host.comparison = { kind: 'fits', isStuck: true };
+    host.comparison = { kind: 'fits', stuckAt: 0x200n };
     assert.equal(await after(host, 2_000).then(() => after(host)), 'stuck');
     says(host, 'pg01');
     assert.equal(await host.decides(), 'restarted');
     host.reports({});
     host.state = stopped;
     await host.look();
-    [host.state, host.comparison] = [running, { kind: 'fits' }];
-    assert.deepEqual([await host.decides(), await after(host, 2_000)], ['standby', 'standby']);
+    host.state = running;
+    assert.deepEqual([await after(host, 2_000), await after(host)], ['standby', 'standby']);
+    assert.match(await host.advice(), /0\/200 is damaged, also after a restart/);
   });
 
   it('keeps its commits until they are given up, or it is the primary', async () => {

@@ -163,6 +163,14 @@ describe('a promotion that Pacemaker orders', () => {
     assert.deepEqual(member.did, ['score -INFINITY', 'score 100']);
   });
 
+  it('restores the score first, if a backlog has just withdrawn it', async () => {
+    member.shared['report'] = () => ({ state: 'primary', problem: 'PostgreSQL of pg01 has died' });
+    member.decide({ isPromotable: true, hasBacklog: true });
+    member.report();
+    assert.equal(await member.take('promote'), OCF.success);
+    assert.deepEqual(member.did, ['score -INFINITY', 'score 100', 'promote 5', 'score 1005']);
+  });
+
   it('is refused if the record is not trusted', async () => {
     member.shared['trusted'] = undefined;
     member.decide({ isPromotable: true });

@@ -1,5 +1,6 @@
 import type { Upstream } from '../server.js';
 import type { DroppedTail } from './entitlement.js';
+import type { TimelineSwitch } from './wal-position.js';
 import type { KeptCommits } from './lost-wal.js';
 import type { LostCommits } from './recovery.js';
 
@@ -18,11 +19,11 @@ export interface MemberWal {
   reachOf(timeline: number, replayed: bigint | undefined, signal: AbortSignal): Promise<bigint>;
 
   /**
-   * How far another member can stream this timeline from here. It is 0 if the data is on another timeline, or if
-   * PostgreSQL would also send damaged WAL.
+   * How far a member whose WAL ends at `after` can stream from here. It is 0 if the data is on another timeline, if
+   * the WAL there is gone, or if PostgreSQL would also send damaged WAL. If this member has no more, it is `after` itself.
    * @param position how far PostgreSQL has received or replayed WAL
    */
-  offer(timeline: number, position: bigint | undefined, signal: AbortSignal): Promise<bigint>;
+  offer(after: TimelineSwitch, position: bigint | undefined, signal: AbortSignal): Promise<bigint>;
 
   /** Whether the files have a complete record within this tail. */
   hasRecordIn(tail: DroppedTail, signal: AbortSignal): Promise<boolean>;

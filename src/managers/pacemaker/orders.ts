@@ -336,6 +336,9 @@ export class AgentOrders implements Director {
         // that check if the control loop has already found the member promotable.
         if (!this.#isPromotable && (await this.#isPrimary(this.#parts, signal))) return;
         const { promotion, shared } = this.#parts;
+        // The order has crossed the withdrawal of the score. Pacemaker would demote a primary without one.
+        this.#hasBacklog = false;
+        if (this.#hadBacklog && this.#lastReport.value !== undefined) this.#rate(this.#lastReport.value);
         // The move counts as planned if the old primary has reported that it stepped down. If the old primary's host is
         // dead, there is no report, and the move counts as unplanned.
         const old = shared.report(shared.trusted?.primary ?? '');

@@ -331,7 +331,7 @@ export const decisions = [
     name: 'stuck',
     when: { primary: 'works', stream: 'stuck' },
     action: 'restart',
-    why: 'WAL that this standby has received is damaged. After a restart, it gets that WAL again. Check its disk',
+    why: 'WAL that this standby has received is damaged. After a restart, it gets that WAL again',
   },
   {
     name: 'outdated',

@@ -36,11 +36,14 @@ export function awaitedRivals(own: Contender, rivals: readonly Rival[]): readonl
   // All WAL came from the primary, and a second entitled member shows whether that has lost an acknowledged commit.
   const isWitnessed =
     wasPrimary && rivals.some(({ kind, walEnd = 0n }) => kind === 'candidate' && walEnd > 0n);
+  // A promotion needs the replay anyway. An early claim would keep out a member that is ready sooner, or has more.
+  if (!isReady && own.quiet < HEARING_LIMIT) return rivals.filter(({ walEnd }) => walEnd !== 0n);
+  const yields = rivals.some(({ kind, walEnd = 0n }) => kind === 'candidate' && walEnd > end);
+  const fetchLimit = HEARING_LIMIT + (yields ? YIELDING_LIMIT : 0);
   return rivals.filter(({ kind, walEnd, quiet }) => {
     if (walEnd === undefined)
       return kind === 'candidate' ? quiet < HEARING_LIMIT : !isWitnessed && quiet < OFFER_LIMIT;
-    if (kind === 'donor') return walEnd > end && standstill < HEARING_LIMIT;
-    // A claim before the end of the replay would keep out a candidate that is ready sooner.
+    if (kind === 'donor') return walEnd > end && standstill < fetchLimit;
     return walEnd > (isReady ? end : 0n) && standstill < YIELDING_LIMIT;
   });
 }

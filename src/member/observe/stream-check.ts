@@ -1,6 +1,7 @@
 import type { Entitlement } from '../../domain/replication/entitlement.js';
 import { describeError } from '../../domain/errors.js';
 import type { Comparison, Server, Upstream } from '../../domain/server.js';
+import { formatPosition } from '../../domain/replication/wal-position.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { ArchiveWait } from '../act/archive-wait.js';
@@ -36,6 +37,9 @@ export class StreamCheck {
   /** When pgcm first saw that this standby was not streaming although the primary was up. */
   #silentSince: Milliseconds | undefined;
   #isComparing = false;
+  /** Where the replay has last stood at damage: so far, and before the last restart. */
+  #stuckAt: bigint | undefined;
+  #wasStuckAt: bigint | undefined;
   /** See `Server.compareReplay`. A final result ends the checks for this timeline. */
   #replay: { readonly timeline: number; dueAt: Milliseconds; result?: Comparison } | undefined;
   readonly archive = new ArchiveWait();
@@ -77,6 +81,7 @@ export class StreamCheck {
    */
   forget(): void {
     this.archive.forget();
+    this.#wasStuckAt = this.#stuckAt;
     this.#replay = undefined;
     this.#silentSince = undefined;
   }
@@ -110,7 +115,10 @@ export class StreamCheck {
     if (known === undefined || now - known.at > COMPARE_EVERY) {
       this.#compare(upstream, record.timeline, signal);
     }
-    if (known?.result.kind === 'fits' && known.result.isStuck === true) return 'stuck';
+    if (known?.result.kind === 'fits' && known.result.stuckAt !== undefined) {
+      this.#stuckAt = known.result.stuckAt;
+      return 'stuck';
+    }
     return known?.result.kind === 'differs' ? 'differs' : 'fits';
   }
 
@@ -128,6 +136,13 @@ export class StreamCheck {
     return undefined;
   }
 
+  #withoutSecondRestart(result: Comparison): Comparison {
+    const at = this.#wasStuckAt;
+    if (result.kind !== 'fits' || at === undefined || result.stuckAt !== at) return result;
+    const why = `the WAL at ${formatPosition(at)} is damaged, also after a restart. Check the disks of both hosts. Then see: pgcm rebuild --help`;
+    return { kind: 'unknown', why };
+  }
+
   /** Compares in the background, so that a slow comparison does not delay the detection of a lost primary. */
   #compare(upstream: Upstream, timeline: number, signal: AbortSignal): void {
     if (this.#isComparing) return;
@@ -135,6 +150,7 @@ export class StreamCheck {
     const { server, onCompared } = this.#options;
     void server
       .compare(upstream, signal)
+      .then((result) => this.#withoutSecondRestart(result))
       .catch((error: unknown): Comparison => ({ kind: 'unknown', why: describeError(error) }))
       .then((result) => {
         this.#isComparing = false;

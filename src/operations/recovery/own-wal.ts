@@ -16,15 +16,10 @@ import { compareLastBytes } from '../../adapters/postgres/data/compare.js';
 import { isEarlierData } from '../../adapters/postgres/data/state-files.js';
 import { asText, readState } from '../../util/files/state-reader.js';
 import { forkOf, haveSamePast, lineageOf, passedAt } from '../../domain/replication/ancestry.js';
+import type { TimelineSwitch } from '../../domain/replication/wal-position.js';
 import type { DroppedTail } from '../../domain/replication/entitlement.js';
 import { LocalWal } from '../../adapters/postgres/wal/local-wal.js';
-import {
-  isSound,
-  mayHideCommits,
-  readWal,
-  type WalEnding,
-  type WalReading,
-} from '../../adapters/postgres/wal/wal-reader.js';
+import { isSound, mayHideCommits, readWal } from '../../adapters/postgres/wal/wal-reader.js';
 
 export function ownWal(options: ServerOptions): MemberWal {
   return {
@@ -71,31 +66,23 @@ async function reachOf(
     const { end, lastRecord } = await wal.ending(last - back, { signal, mayStartInRecord: true });
     if (lastRecord !== undefined) return end;
   }
-  return (await readBesideReplay(options, wal, from, { signal })).end;
+  const { end } = await wal.ending(from, { signal });
+  // A restartpoint may have removed the files meanwhile.
+  const { redo } = (await WalFiles.open(options, signal)).control;
+  return redo > end ? reachOf(options, timeline, redo, signal) : end;
 }
 
 async function offer(
   options: ServerOptions,
-  timeline: number,
+  after: TimelineSwitch,
   position: bigint | undefined,
   signal: AbortSignal,
 ): Promise<bigint> {
   const wal = await WalFiles.open(options, signal);
-  if (wal.timeline !== timeline || wal.control.isIncomplete) return 0n;
-  const ending = await readBesideReplay(options, wal, undefined, { signal, written: position });
-  return !isSound(ending) && (position ?? 0n) > ending.end ? 0n : ending.end;
-}
-
-/** A restartpoint can remove the files that are being read. The WAL then goes on at that restartpoint. */
-async function readBesideReplay(
-  options: ServerOptions,
-  wal: WalFiles,
-  from: bigint | undefined,
-  reading: WalReading & { readonly signal: AbortSignal },
-): Promise<WalEnding> {
-  const ending = await wal.ending(from ?? wal.control.redo, reading);
-  const now = await WalFiles.open(options, reading.signal);
-  return now.control.redo > ending.end ? readBesideReplay(options, now, undefined, reading) : ending;
+  if (wal.timeline !== after.timeline || wal.control.isIncomplete) return 0n;
+  const ending = await wal.ending(after.position, { signal, written: position });
+  const wouldSendDamage = !isSound(ending) && (position ?? 0n) > ending.end;
+  return wouldSendDamage ? 0n : ending.end;
 }
 
 async function hasRecordIn(

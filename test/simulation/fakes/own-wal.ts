@@ -13,7 +13,7 @@ export function ownWalOf(own: Installation, login: Login): MemberWal {
     timeline: () => Promise.resolve(own.data?.last.timeline ?? 0),
     endOf,
     reachOf: endOf,
-    async offer(timeline) {
+    async offer({ timeline }) {
       await login.world.current.sleep(20);
       return own.data?.last.timeline === timeline ? positionOf(own.data.last.end) : 0n;
     },

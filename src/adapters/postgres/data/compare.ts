@@ -214,7 +214,7 @@ async function compareWal(
   }
   const isRemoved = needs < wal.flushed && parts.slice(before.length).every((part) => part === undefined);
   if (!isRemoved)
-    return { kind: 'fits', ...((await standsAtDamage(options, end, wal, signal)) && { isStuck: true }) };
+    return { kind: 'fits', ...((await standsAtDamage(options, end, wal, signal)) && { stuckAt: position }) };
   const missing = `${primary.name} has removed the WAL that follows ${formatPosition(needs)}`;
   if (end.mayHaveMore || (hasMore && end.replay === 'idle'))
     return {

@@ -133,6 +133,8 @@ function describe({ name, kind, walEnd }: Rival, own: Contender): string {
       ? `only up to ${formatPosition(own.walEnd)}`
       : 'is still reading its own';
   const next =
-    kind === 'donor' ? `. ${name} cannot take over, so the next primary fetches that WAL first` : '';
+    kind === 'donor' && own.isReady
+      ? `. ${name} cannot take over, so the next primary fetches that WAL first`
+      : '';
   return `${name} has WAL up to ${formatPosition(walEnd)}, and this member ${here}${next}`;
 }

@@ -38,6 +38,8 @@ export class OwnEnd {
   readonly #options: OwnEndOptions;
   readonly #reading = new BackgroundJob();
   #read: { readonly key: string; readonly end: bigint | undefined } | undefined;
+  /** It does not rise during a fetch, so that the offer needs no new reading. */
+  #offeredFrom: bigint | undefined;
 
   constructor(options: OwnEndOptions) {
     this.#options = options;
@@ -45,7 +47,7 @@ export class OwnEnd {
 
   /** Call this while there is a primary. */
   forget(): void {
-    this.#read = undefined;
+    this.#read = this.#offeredFrom = undefined;
     void this.#reading.end();
   }
 
@@ -71,17 +73,21 @@ export class OwnEnd {
 
   #offer(record: Entitlement, { replay, mayOffer }: WalHolder, signal: AbortSignal): bigint | undefined {
     const { shared, wal } = this.#options;
-    const ends = [...record.entitled.keys()].map((name) => shared.report(name)?.walEnd ?? 0n);
+    const best = [...record.entitled.keys()]
+      .map((name) => shared.report(name)?.walEnd ?? 0n)
+      .reduce((most, end) => (end > most ? end : most), 0n);
     // In an ordinary failover, nobody compares. Reading and reporting would only compete with the promotion.
-    if (ends.every((end) => end === 0n)) return undefined;
+    if (best === 0n && this.#offeredFrom === undefined) return undefined;
     if (replay === undefined || !mayOffer) return 0n;
     const { run, hasReadAll, position } = replay;
     // A server that accepts no connections sends no WAL either.
     if (hasReadAll && position === undefined) return 0n;
     // Nobody fetches from a member that is behind, so its WAL needs no check until a candidate lowers its figure.
-    if (hasReadAll && ends.some((end) => end >= (position ?? 0n))) return position;
-    return this.#readOnce(['offer', run, record.timeline], signal, (on) =>
-      wal.offer(record.timeline, position, on).catch(() => 0n),
+    if (hasReadAll && best >= (position ?? 0n)) return position;
+    if (this.#offeredFrom === undefined || (best > 0n && best < this.#offeredFrom)) this.#offeredFrom = best;
+    const after = { timeline: record.timeline, position: this.#offeredFrom };
+    return this.#readOnce(['offer', run, after.timeline, after.position], signal, (on) =>
+      wal.offer(after, position, on).catch(() => 0n),
     );
   }
 

@@ -37,9 +37,9 @@ for (const version of ['new', 'old'] as const) {
     await eventually(async () =>
       (await bouncer.pools(never)).some(({ clientsWaiting }) => clientsWaiting > 0),
     );
-    // The second statement arrives while the pool logs in.
+    // The second statement, and TCP's first repetition of it, arrive while the pool logs in.
     postgres.signal('SIGSTOP');
     await bouncer.resume(never);
-    await Promise.all([waiting, second.query('SELECT 1'), delay(100).then(() => postgres.signal('SIGCONT'))]);
+    await Promise.all([waiting, second.query('SELECT 1'), delay(500).then(() => postgres.signal('SIGCONT'))]);
   });
 }

@@ -105,7 +105,7 @@ export class LoginGate {
   /** Fills `pools` with those that will log in. */
   async #close(paused: PauseScope, pools: PendingPools, signal: AbortSignal): Promise<void> {
     await this.#opening;
-    const clients = await this.#console.ask('SHOW CLIENTS', signal);
+    const clients = await this.#clients(signal);
     for (const client of clients) {
       const isPaused = paused === 'all' || paused.includes(String(client['database']));
       if (isPaused && client['state'] === 'waiting') pools.set(poolOf(client), []);
@@ -124,6 +124,14 @@ export class LoginGate {
     // With this answer, PgBouncer has also read the statements that passed just before.
     await this.#console.ask('SHOW VERSION', signal);
     this.#problems.settle('gate');
+  }
+
+  /** Each client with the user of its pool. A database entry with `user=` has one pool for all who log in. */
+  async #clients(signal: AbortSignal): Promise<readonly ConsoleRow[]> {
+    const databases = await this.#console.ask('SHOW DATABASES', signal);
+    const forced = new Map(databases.map((row) => [row['name'], row['force_user']]));
+    const clients = await this.#console.ask('SHOW CLIENTS', signal);
+    return clients.map((client) => ({ ...client, user: forced.get(client['database']) ?? client['user'] }));
   }
 
   async #open(pools: PendingPools, interrupt: AbortSignal): Promise<void> {

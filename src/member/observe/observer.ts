@@ -139,7 +139,10 @@ export class Observer {
       };
     const { state = 'gone', problem, unserved } = shared.report(shared.trusted?.primary ?? '') ?? {};
     return {
-      why: problem ?? unserved ?? `its PostgreSQL was ${state === 'primary' ? 'gone' : state}`,
+      why:
+        problem ??
+        unserved ??
+        `its PostgreSQL was ${['primary', 'remains'].includes(state) ? 'gone' : state}`,
       since,
     };
   }

@@ -78,7 +78,8 @@ describe('mistakes and accidents on a native cluster', () => {
 
   it('a port in use', async () => {
     await standby.crash();
-    const other = createServer().listen(5432, standby.address);
+    // A connection with unread data would keep `close` waiting for ever.
+    const other = createServer((socket) => socket.destroy()).listen(5432, standby.address);
     try {
       await complains(standby, /another program uses port 5432.*ss -ltnp sport = :5432/);
     } finally {

@@ -184,7 +184,7 @@ const databases = [
   ),
   routine('dropdb --force after the last client', `${USED}; dropdb --force $NAME; hold`),
   routine('the database postgres as a template', 'createdb --maintenance-db template1 -T postgres $NAME', {
-    differs: 'the same for the database `postgres`',
+    differs: '`TEMPLATE` for the database `postgres`',
     isAlone: true,
   }),
   routine(

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { randomUUID } from 'node:crypto';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { hostname, tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -71,7 +70,6 @@ interface Row {
 
 const rows: Record<StateFile, Row> = {
   format: { sound: '2', read: () => requireKnownFormat(folder), missing: ['empty', 'cut', 'zeroed'] },
-  host: { sound: `${randomUUID()}\n`, read: () => storedHostId(folder), missing: ['empty'] },
   'host-name.json': { sound: { member: 'pg01', host: 'old' }, read: (file) => firstHostName('pg01', 'new', file) },
   'home.json': { sound: { name: 'pg01', address: '127.0.0.1', local: ['127.0.0.1'], boot }, read: homeIn },
   highest: { sound: '7001 3 12\n', read: () => readSeenRecord(folder), missing: ['empty'] },
@@ -158,6 +156,11 @@ describe('a damaged state file', () => {
       assert.notDeepEqual(whole, absent);
       assert.doesNotMatch(String(whole), /is damaged/);
     });
+
+  it('host may have any text, as in earlier releases', async () => {
+    writeFileSync(join(folder, 'host'), 'rack 4, slot 2\r\n');
+    assert.equal(await storedHostId(folder), 'rack 4, slot 2');
+  });
 
   it('unfinished leaves open whether the data has commits, unless there is no data', async () => {
     const server = new PostgresServer(options, silentLog);

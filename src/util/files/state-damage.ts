@@ -8,15 +8,13 @@ export type DamageMeaning =
   | { readonly assumed: string }
   /** Reading it fails. The text is the remedy, in which FILE stands for the path. */
   | { readonly error: string }
-  /** A folder, a file that only has to exist, or one that pgcm writes anew for another program. */
+  /** A folder, a file that may have any content, or one that pgcm writes anew for another program. */
   | 'not parsed';
 
 export type FollowerFile = 'record.json' | 'released' | 'report.json' | 'site.json';
 
 export const damageMeanings = {
   format: { error: 'If no newer pgcm has run on this host, run: rm FILE' },
-  // With a new ID, a host that was removed or declared lost would pass for a new one, and its data could be replaced.
-  host: { error: 'Write into it the field "host" of this member\'s key below /pgcm/cluster/members/ in etcd. If there is no such key, save the data that you need, and run: rm FILE' },
   'host-name.json': { absent: 'The proxy takes the present host name.' },
   'home.json': { absent: 'The present machine becomes the home of the member.' },
   // It may be the only proof that the record in etcd is outdated, and entitles a member that lacks commits.
@@ -49,6 +47,7 @@ export const damageMeanings = {
   'follower/released': { error: "To keep the follower's data, write into it the name of the last WAL segment that the follower has replayed. To replace the data with a backup, run: rm FILE" },
   'follower/report.json': { absent: 'The follower writes it in every round.' },
   'follower/site.json': { assumed: "The source's access rules are unknown, until the repository gives them again." },
+  host: 'not parsed',
   'earlier-data': 'not parsed',
   programs: 'not parsed',
   configuration: 'not parsed',

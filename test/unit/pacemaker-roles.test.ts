@@ -139,6 +139,8 @@ it('a standby with a backlog leaves the role to a restarted primary, until it ha
   member.shared['report'] = () => ({ state: 'standby' });
   assert.deepEqual(scoresAfter({}), []);
   assert.deepEqual(scoresAfter({ hasBacklog: false }), ['score 100']);
+  member.shared['report'] = () => ({ state: 'remains' });
+  assert.deepEqual(scoresAfter({ hasBacklog: true }), ['score -INFINITY']);
 });
 
 describe('a promotion that Pacemaker orders', () => {

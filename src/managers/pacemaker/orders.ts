@@ -155,7 +155,9 @@ export class AgentOrders implements Director {
 
   get #hasPrimaryCrashed(): boolean {
     const { shared } = this.#parts ?? {};
-    return shared?.report(shared.trusted?.primary ?? '')?.problem !== undefined;
+    const { problem, state } = shared?.report(shared.trusted?.primary ?? '') ?? {};
+    // A postmaster that is killed logs no problem.
+    return problem !== undefined || state === 'remains';
   }
 
   /** Whether this member was the last primary, and a standby is eligible to replace it. */

@@ -114,6 +114,26 @@ describe("what a member's files say about its WAL", () => {
     assert.deepEqual([await hasRecordUpTo(end + 16n), await hasRecordUpTo(received)], [false, true]);
   });
 
+  for (const place of ['within a file', 'in a new file'])
+    it(`offers no WAL that a standby has written outside the cluster, ${place}`, async () => {
+      const { old, next } = await members.startPair();
+      const wal = ownWal(next.options);
+      await old.ask('INSERT INTO t VALUES (0)');
+      if (place === 'in a new file') await old.ask('SELECT pg_switch_wal()');
+      await next.catchesUpWith(old);
+      await disconnect(next);
+      const position = await positionOn(next, 'pg_last_wal_replay_lsn');
+      const end = { timeline: await wal.timeline(never), position };
+      assert.equal(await wal.offer(end, position, never), position);
+      await next.end();
+      rmSync(join(next.options.dataDirectory, 'standby.signal'));
+      await next.start();
+      if (place === 'within a file') assert.equal(await wal.offer(end, undefined, never), 0n);
+      await next.removeBarrier();
+      await next.ask('INSERT INTO t VALUES (1)');
+      assert.equal(await wal.offer(end, undefined, never), 0n);
+    });
+
   it('follows no donor whose stream would overwrite its own WAL with other bytes', async () => {
     const { old, next } = await members.startPair();
     const sector = await nextSector(old);

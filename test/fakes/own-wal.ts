@@ -31,7 +31,7 @@ export class FakeOwnWal implements MemberWal {
   timeline = () => answer(this.newest);
   endOf = () => answer(this.end);
   reachOf = () => answer(this.end);
-  offer = () => answer(this.offered);
+  offer: MemberWal['offer'] = () => answer(this.offered);
   hasRecordIn = () => answer(this.hasRecordInTail);
   flushedOn = () => answer(this.flushed);
   commitsMissingOn = (_primary: Upstream, timeline: number) => {

@@ -87,10 +87,12 @@ describe('the loop that runs PostgreSQL', () => {
     shared.see(store.reading);
     const local = (): LocalView => ({
       ...{ state: view.local, timeline: 0, streams: true, position: 0n, isKnown: true },
+      ...(view.hasNewDonor && { donor: { name: 'pg01', after: { timeline: 3, position: 0n } } }),
     });
     const observer = {
       ...{ stream: { follows: undefined, difference: 'other WAL' }, acceptsQueries: false },
       ...walParts(),
+      contest: { passOver: (name: string) => did.push(`pass over ${name}`) },
       look: () =>
         failures.has('look')
           ? Promise.reject(new Error('slow disk'))
@@ -230,6 +232,15 @@ describe('the loop that runs PostgreSQL', () => {
     await becomes({ isRequested: true, primary: 'lost' });
     assert.deepEqual(did.slice(0, 3), ['start from pg01', 'follow pg01', 'stop immediate']);
     assert.ok(did.includes('promote 4'));
+  });
+
+  it('a donor is passed over if its WAL differs, but not if it fails to answer', async () => {
+    failures.set('follow pg01', new PgcmError('unavailable', 'no answer'));
+    view = { ...standby, primary: 'lost', isPromotable: false, hasNewDonor: true };
+    await eventually(() => did.length >= 2);
+    assert.ok(!did.includes('pass over pg01'));
+    failures.set('follow pg01', new PgcmError('conflict', 'other WAL'));
+    await eventually(() => did.includes('pass over pg01'));
   });
 
   it('a standby postpones its repair while a switchover promotes another member, but not forever', async () => {

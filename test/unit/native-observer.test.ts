@@ -799,6 +799,40 @@ describe('a member whose disk may have lost WAL', () => {
         assert.deepEqual([await after(host, limit - 500), await after(host)], ['restarted', 'lost']);
       });
 
+    it('turns to the next donor at once if the WAL of the first does not fit, and then takes over', async () => {
+      const host = await restarted('pg02');
+      const donor = async () => after(host).then(async () => (await host.look()).donor?.name);
+      const offers = { pg01: { walEnd: 0n, walOffer: 0x280n }, pg03: { walOffer: 0x300n } };
+      hears(host, offers);
+      assert.equal(await donor(), 'pg03');
+      host.observer.contest.passOver('pg03');
+      assert.equal(await donor(), 'pg01');
+      host.observer.contest.passOver('pg01');
+      assert.equal(await after(host), 'lost');
+      host.reports({});
+      await after(host);
+      hears(host, offers);
+      assert.equal(await donor(), 'pg03', 'at the next loss of the primary');
+    });
+
+    it('waits for as long as that member needs to read its WAL', async () => {
+      const [host, donor] = [await restarted('pg02'), await restarted('pg03')];
+      donor.role = at(0x300n);
+      donor.files.offer = async (_after, _position, _signal, onProgress) => {
+        for (let second = 0n; second < 40n; second += 1n)
+          await setTimeout(1_000).then(() => onProgress?.(second));
+        return 0x300n;
+      };
+      hears(donor, { pg01: { walEnd: 0x180n }, pg02: { walEnd: 0x200n } });
+      let decision: DecisionName = 'restarted';
+      while (decision === 'restarted') {
+        const { walOffer, progress } = await donor.look();
+        hears(host, { pg01: { walEnd: 0x180n }, pg03: { walOffer, ...(progress && { progress }) } });
+        decision = await after(host);
+      }
+      assert.deepEqual([decision, (await donor.look()).progress], ['fetch', undefined]);
+    });
+
     it('fetches its WAL after all, if a better candidate never claims', async () => {
       const host = await restarted('pg01');
       hears(host, { pg02: { walEnd: 0x280n }, pg03: { walOffer: 0x300n } });

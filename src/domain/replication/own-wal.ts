@@ -13,17 +13,28 @@ export interface MemberWal {
    * Where the last complete record ends, without those of any later timeline. Like a replay, this stops at damage.
    * @param position where the replay has ended. Without it, the WAL is read, which can take long.
    */
-  endOf(timeline: number, position: bigint | undefined, signal: AbortSignal): Promise<bigint>;
+  endOf(
+    timeline: number,
+    position: bigint | undefined,
+    signal: AbortSignal,
+    onProgress?: (position: bigint) => void,
+  ): Promise<bigint>;
 
   /** The same during a replay. This reads only the last WAL, so the replay may still end at earlier damage. */
   reachOf(timeline: number, replayed: bigint | undefined, signal: AbortSignal): Promise<bigint>;
 
   /**
    * How far a member whose WAL ends at `after` can stream from here. It is 0 if the data is on another timeline, if
-   * the WAL there is gone, or if PostgreSQL would also send damaged WAL. If this member has no more, it is `after` itself.
+   * the WAL there is gone, or if PostgreSQL would also send WAL that is damaged, or may not be the cluster's.
+   * If this member has no more, it is `after` itself.
    * @param position how far PostgreSQL has received or replayed WAL
    */
-  offer(after: TimelineSwitch, position: bigint | undefined, signal: AbortSignal): Promise<bigint>;
+  offer(
+    after: TimelineSwitch,
+    position: bigint | undefined,
+    signal: AbortSignal,
+    onProgress?: (position: bigint) => void,
+  ): Promise<bigint>;
 
   /** Whether the files have a complete record within this tail. */
   hasRecordIn(tail: DroppedTail, signal: AbortSignal): Promise<boolean>;

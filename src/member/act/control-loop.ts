@@ -167,7 +167,7 @@ export class ControlLoop implements Service {
   }
 
   #publish(local: LocalView, doing: string, problem?: string): void {
-    const progress = this.#progress.text;
+    const progress = local.progress ?? this.#progress.text;
     this.#reported = [local, doing, problem];
     this.#options.onReport(progress === undefined ? local : { ...local, progress }, doing, problem);
   }
@@ -318,7 +318,10 @@ export class ControlLoop implements Service {
         return;
       case 'follow': {
         const from = upstreamOf(shared, local.donor?.name ?? primary);
-        await server.follow(from, signal, local.donor?.after);
+        await server.follow(from, signal, local.donor?.after).catch((error: unknown) => {
+          if (local.donor !== undefined && hasCode(error, 'conflict')) observer.contest.passOver(from.name);
+          throw error;
+        });
         observer.stream.follows = from;
         return;
       }

@@ -11,6 +11,7 @@ import { Backlog } from '../decide/backlog.js';
 import type { View } from '../decide/decide.js';
 import { placeOf } from '../decide/succession.js';
 import type { HostWatch } from './host-watch.js';
+import type { WalContest } from './wal/contest.js';
 import type { OwnCommits } from './wal/own-commits.js';
 import { onlyState, UNKNOWN, type LocalView } from './local-view.js';
 import { AccessWatch, type AccessWatchOptions } from './access-watch.js';
@@ -86,6 +87,7 @@ export class Observer {
   readonly stream: StreamCheck;
   readonly proof: WalProof;
   readonly commits: OwnCommits;
+  readonly contest: Pick<WalContest, 'passOver'>;
   readonly #wal: WalWatch;
   readonly #backlog = new Backlog();
   readonly #running: AccessWatch;
@@ -155,6 +157,7 @@ export class Observer {
     this.#wal = new WalWatch({ member, shared, server, wal, onChange });
     this.proof = this.#wal.proof;
     this.commits = this.#wal.commits;
+    this.contest = this.#wal.contest;
   }
 
   async look(signal: AbortSignal): Promise<{ readonly view: View; readonly local: LocalView }> {

@@ -19,7 +19,8 @@ import { forkOf, haveSamePast, lineageOf, passedAt } from '../../domain/replicat
 import type { TimelineSwitch } from '../../domain/replication/wal-position.js';
 import type { DroppedTail } from '../../domain/replication/entitlement.js';
 import { LocalWal } from '../../adapters/postgres/wal/local-wal.js';
-import { isSound, mayHideCommits, readWal } from '../../adapters/postgres/wal/wal-reader.js';
+import { isSound, mayHideCommits, readWal, type WalEnding } from '../../adapters/postgres/wal/wal-reader.js';
+import { SEGMENT_HEADER } from '../../adapters/postgres/wal/wal-format.js';
 
 export function ownWal(options: ServerOptions): MemberWal {
   return {
@@ -45,10 +46,11 @@ async function endOf(
   timeline: number,
   position: bigint | undefined,
   signal: AbortSignal,
+  onProgress?: (position: bigint) => void,
 ): Promise<bigint> {
   const wal = await WalFiles.open(options, signal);
   if (wal.timeline > timeline) return passedAt(wal.lineage, timeline);
-  return position ?? (await wal.endOfReplay(signal)).end;
+  return position ?? (await wal.endOfReplay(signal, onProgress)).end;
 }
 
 async function reachOf(
@@ -77,12 +79,22 @@ async function offer(
   after: TimelineSwitch,
   position: bigint | undefined,
   signal: AbortSignal,
+  onProgress?: (position: bigint) => void,
 ): Promise<bigint> {
   const wal = await WalFiles.open(options, signal);
   if (wal.timeline !== after.timeline || wal.control.isIncomplete) return 0n;
-  const ending = await wal.ending(after.position, { signal, written: position });
+  const ending = await wal.ending(after.position, { signal, written: position, onProgress });
   const wouldSendDamage = !isSound(ending) && (position ?? 0n) > ending.end;
-  return wouldSendDamage ? 0n : ending.end;
+  return wouldSendDamage || mayHaveRunAlone(ending, wal) ? 0n : ending.end;
+}
+
+/**
+ * A standby that is started without standby.signal writes a shutdown checkpoint, and goes on with the same timeline.
+ * The cluster's primary writes one only as the last record of its timeline, and with archiving in a new file.
+ */
+function mayHaveRunAlone({ firstShutdown, lastRecord }: WalEnding, wal: WalFiles): boolean {
+  if (firstShutdown === undefined) return false;
+  return firstShutdown !== lastRecord || firstShutdown - wal.segmentOf(firstShutdown) > SEGMENT_HEADER;
 }
 
 async function hasRecordIn(

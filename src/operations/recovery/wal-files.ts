@@ -129,10 +129,10 @@ export class WalFiles {
   }
 
   /** Where the replay stops after a start of PostgreSQL. @throws PgcmError `refused` if it cannot even begin */
-  async endOfReplay(signal: AbortSignal): Promise<WalEnding> {
+  async endOfReplay(signal: AbortSignal, onProgress?: WalReading['onProgress']): Promise<WalEnding> {
     await this.#segmentOfCheckpoint();
     const { redo, checkpoint } = this.control;
-    return this.ending(redo, { signal, written: checkpoint + BigInt(RECORD_HEADER) });
+    return this.ending(redo, { signal, onProgress, written: checkpoint + BigInt(RECORD_HEADER) });
   }
 
   async #segmentOfCheckpoint(): Promise<bigint> {

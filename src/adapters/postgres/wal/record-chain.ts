@@ -6,6 +6,7 @@ import {
   IN_RECORD,
   isCommit,
   isOverwrite,
+  isShutdown,
   isSwitch,
   matchesChecksum,
   PAGE,
@@ -43,6 +44,8 @@ export class RecordChain {
   /** Where that record begins. */
   last: number | undefined;
   lastCommit: number | undefined;
+  /** Where the first shutdown checkpoint begins. */
+  shutdown: number | undefined;
   /** The page that `take` needs next, or that had the obstacle. */
   page: number;
   /** Where the record after `end` begins. */
@@ -104,6 +107,7 @@ export class RecordChain {
       if (this.#done < this.length) return undefined;
       if (!matchesChecksum(head, this.#checksum)) return 'bad-record';
       if (isCommit(head)) this.lastCommit = commitTime(head);
+      if (isShutdown(head)) this.shutdown ??= this.start;
       if (isSwitch(head)) unit = this.#pages.segmentSize;
       this.last = this.start;
     }

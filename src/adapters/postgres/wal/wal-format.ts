@@ -37,6 +37,9 @@ const isOfType = (record: DataView, manager: number, mask: number, type: number)
 /** XLOG_SWITCH: the rest of the segment is unused. */
 export const isSwitch = (record: DataView): boolean => isOfType(record, 0, 0xf0, 0x40);
 
+/** XLOG_CHECKPOINT_SHUTDOWN. A server also writes it when it ends a recovery without a promotion. */
+export const isShutdown = (record: DataView): boolean => isOfType(record, 0, 0xf0, 0x00);
+
 /** XLOG_OVERWRITE_CONTRECORD: after a crash, it takes the place of the missing part of a record. */
 export const isOverwrite = (record: DataView): boolean => isOfType(record, 0, 0xf0, 0xd0);
 

@@ -29,6 +29,8 @@ export interface WalEnding {
   readonly lastRecord?: bigint;
   /** The time of the last commit that was read. */
   readonly lastCommit?: number;
+  /** Where the first shutdown checkpoint begins, if one was read. */
+  readonly firstShutdown?: bigint;
 }
 
 export interface WalReading {
@@ -68,6 +70,7 @@ export async function readWal(
     );
     const obstacle = await follow(chain, pages, options);
     read = {
+      ...(chain.shutdown !== undefined && { firstShutdown: pages.positionOf(chain.shutdown) }),
       ...read,
       end: pages.positionOf(chain.end),
       ...(chain.last !== undefined && { lastRecord: pages.positionOf(chain.last) }),

@@ -47,16 +47,25 @@ export class WalContest {
   readonly #options: WalContestOptions;
   readonly #own: OwnEnd;
   readonly #heard = new Map<string, Heard>();
+  readonly #passedOver = new Set<string>();
 
   constructor(options: WalContestOptions) {
     this.#options = options;
     this.#own = new OwnEnd(options);
   }
 
+  /** Call this if a donor's WAL does not continue this member's. It holds until there is a primary again. */
+  passOver(donor: string): void {
+    this.#passedOver.add(donor);
+  }
+
   look(record: Entitlement | undefined, entry: ContestEntry, signal: AbortSignal): ContestStanding {
     const { member, shared } = this.#options;
     if (!entry.missesPrimary || !shared.hearsEtcd) this.#heard.clear();
-    if (!entry.missesPrimary) this.#own.forget();
+    if (!entry.missesPrimary) {
+      this.#own.forget();
+      this.#passedOver.clear();
+    }
     if (record === undefined) return {};
     const figures = entry.missesPrimary ? this.#own.look(record, entry, signal) : {};
     if (!record.entitled.has(member)) return figures;
@@ -91,7 +100,8 @@ export class WalContest {
         const quiet = this.#quiet(name, [timeline, walEnd, runs], report?.progress);
         return [{ name, kind: 'candidate', walEnd, quiet }];
       }
-      if (!mayFetch || (walOffer === undefined && !this.#willOffer(report))) return [];
+      if (!mayFetch || this.#passedOver.has(name)) return [];
+      if (walOffer === undefined && !this.#willOffer(report)) return [];
       // A donor reads its files only when the figure of a candidate calls for it.
       const news = [timeline, walOffer, own.walEnd];
       return [{ name, kind: 'donor', walEnd: walOffer, quiet: this.#quiet(name, news, report?.progress) }];

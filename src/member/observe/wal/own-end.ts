@@ -1,6 +1,9 @@
 import type { MemberReport } from '../../../domain/cluster/coordination.js';
 import type { Entitlement } from '../../../domain/replication/entitlement.js';
 import type { MemberWal } from '../../../domain/replication/own-wal.js';
+import { formatPosition } from '../../../domain/replication/wal-position.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { monotonic } from '../../../util/time/clock.js';
 import { BackgroundJob } from '../../../util/tasks/background-job.js';
 import { withLinkedSignal } from '../../../util/time/deadline.js';
 import type { SharedState } from '../../shared.js';
@@ -31,7 +34,10 @@ export interface WalHolder {
   readonly mayOffer: boolean;
 }
 
-export type WalFigures = Pick<MemberReport, 'walEnd' | 'walOffer'>;
+export type WalFigures = Pick<MemberReport, 'walEnd' | 'walOffer' | 'progress'>;
+
+/** Well below the time for which the others wait for a member that says nothing new. */
+const PROGRESS_INTERVAL: Milliseconds = 3_000;
 
 /** Finds this member's last complete record while there is no primary. It reads the files, and waits for no replay. */
 export class OwnEnd {
@@ -40,6 +46,7 @@ export class OwnEnd {
   #read: { readonly key: string; readonly end: bigint | undefined } | undefined;
   /** It does not rise during a fetch, so that the offer needs no new reading. */
   #offeredFrom: bigint | undefined;
+  #progress: string | undefined;
 
   constructor(options: OwnEndOptions) {
     this.#options = options;
@@ -52,6 +59,11 @@ export class OwnEnd {
   }
 
   look(record: Entitlement, holder: WalHolder, signal: AbortSignal): WalFigures {
+    const figures = this.#figures(record, holder, signal);
+    return this.#progress === undefined ? figures : { ...figures, progress: this.#progress };
+  }
+
+  #figures(record: Entitlement, holder: WalHolder, signal: AbortSignal): WalFigures {
     const { replay, couldServe } = holder;
     if (!record.entitled.has(this.#options.member)) return { walOffer: this.#offer(record, holder, signal) };
     if (replay === undefined) return {};
@@ -66,8 +78,10 @@ export class OwnEnd {
     const isFinal = hasReadAll && position === replayed;
     // After a claim, the position may include the WAL of a promotion that has failed.
     if (isFinal && known !== undefined && highest === timeline) return known;
-    return this.#readOnce(['end', run, timeline, isFinal, known], signal, (on) =>
-      (isFinal ? wal.endOf(timeline, known, on) : wal.reachOf(timeline, replayed, on)).catch(() => known),
+    return this.#readOnce(['end', run, timeline, isFinal, known], signal, (on, onProgress) =>
+      (isFinal ? wal.endOf(timeline, known, on, onProgress) : wal.reachOf(timeline, replayed, on)).catch(
+        () => known,
+      ),
     );
   }
 
@@ -86,8 +100,8 @@ export class OwnEnd {
     if (hasReadAll && best >= (position ?? 0n)) return position;
     if (this.#offeredFrom === undefined || (best > 0n && best < this.#offeredFrom)) this.#offeredFrom = best;
     const after = { timeline: record.timeline, position: this.#offeredFrom };
-    return this.#readOnce(['offer', run, after.timeline, after.position], signal, (on) =>
-      wal.offer(after, position, on).catch(() => 0n),
+    return this.#readOnce(['offer', run, after.timeline, after.position], signal, (on, onProgress) =>
+      wal.offer(after, position, on, onProgress).catch(() => 0n),
     );
   }
 
@@ -95,13 +109,19 @@ export class OwnEnd {
   #readOnce(
     inputs: readonly (string | number | bigint | boolean | undefined)[],
     signal: AbortSignal,
-    read: (signal: AbortSignal) => Promise<bigint | undefined>,
+    read: (signal: AbortSignal, onProgress: (position: bigint) => void) => Promise<bigint | undefined>,
   ): bigint | undefined {
     const key = inputs.join();
     if (this.#read?.key === key) return this.#read.end;
+    let shownAt = monotonic();
+    const show = (position: bigint): void => {
+      if (monotonic() - shownAt < PROGRESS_INTERVAL) return;
+      [this.#progress, shownAt] = [`WAL is read up to ${formatPosition(position)}`, monotonic()];
+    };
     this.#reading.start(
-      (ended) => withLinkedSignal(signal, ended, read),
+      (ended) => withLinkedSignal(signal, ended, (on) => read(on, show)),
       (end, wasAborted) => {
+        this.#progress = undefined;
         if (wasAborted || signal.aborted) return;
         this.#read = { key, end };
         this.#options.onChange();

@@ -37,21 +37,24 @@ export interface WalStanding {
   readonly isPromotable: boolean;
   readonly kept: KeptCommits | undefined;
   readonly advice: string | undefined;
-  readonly local: Pick<LocalView, 'walEnd' | 'walOffer' | 'donor' | 'keptCommits' | 'mayLackWal'>;
+  readonly local: Pick<
+    LocalView,
+    'walEnd' | 'walOffer' | 'progress' | 'donor' | 'keptCommits' | 'mayLackWal'
+  >;
 }
 
 /** Finds out whether this member's WAL allows its promotion, and what it tells the others about that WAL. */
 export class WalWatch {
   readonly proof: WalProof;
   readonly commits: OwnCommits;
+  readonly contest: WalContest;
   readonly #options: WalWatchOptions;
-  readonly #contest: WalContest;
 
   constructor(options: WalWatchOptions) {
     this.#options = options;
     this.proof = new WalProof(options);
     this.commits = new OwnCommits(options.wal);
-    this.#contest = new WalContest(options);
+    this.contest = new WalContest(options);
   }
 
   async look(sighting: WalSighting, signal: AbortSignal): Promise<WalStanding> {
@@ -70,7 +73,7 @@ export class WalWatch {
     const couldServe = (isEligible || mayBecomeEligible) && !shared.own.maintenance;
     const mayOffer = missesPrimary && kept === undefined && !(await this.commits.isEarlierData());
     const entry = { replay, couldServe, mayOffer, missesPrimary };
-    const { awaited, donor, ...figures } = this.#contest.look(record, entry, signal);
+    const { awaited, donor, ...figures } = this.contest.look(record, entry, signal);
 
     const mayLackWal = isEligible && !this.proof.isProven && awaited !== undefined;
     const keptCommits = describeKept(kept);

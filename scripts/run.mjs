@@ -23,7 +23,8 @@ import { parseTestArguments } from './test/arguments.mjs';
 import { chooseParts, playgroundParts } from './test/prerequisites.mjs';
 
 const help = `Usage: npm run demo|playground|bench|model|simulate|mutate|torture|test:faults|manual|package -- [ARGS]
-       npm test -- [ci | gate | due | all | record | changed [COMMIT] | [PART]... [PATTERN]] [--shard I/N] [--fresh] [--list]
+       npm test -- [ci | gate [SUBJECT] | integrations [SUBJECT] | all | changed [COMMIT] | [PART]... [PATTERN]]
+                   [--shard I/N] [--fresh] [--list]
 
 The following setup steps run before each command. A step is skipped if the command does not need it, or if nothing
 has changed since the last run.
@@ -52,11 +53,10 @@ Commands (add -- --help for their options)
 Arguments of npm test
   ci             the other quick tests, which CI runs after npm test: each adapter against its real program, the long
                  model checks, a clone, a follower's takeover, the README's installation, and a switchover with Pacemaker
-  gate           the tests before a release: all quick ones, the main slow ones, and those whose turn it is.
-                 Takes about an hour, and needs micromamba
-  due            the slow tests that have not passed since their subject changed
-  record         once for each release: write this checkout's durations and last passes into scripts/test/records.json
-  all            every test; needs micromamba. If you interrupt it, the next run continues
+  gate           every slow test of pgcm's own behaviour, with a seeded share of each sweep. Needs micromamba
+  integrations   the tests with other versions and other people's products. Needs micromamba
+  SUBJECT        only the files of one subject, such as backups. --list shows the subject of each file
+  all            npm test, ci, gate and integrations together. A release must pass all four
   changed        the quick tests that your changes since COMMIT can affect, and the slow tests of their subjects.
                  The default is HEAD
   PART           one or more of: lint, unit, model, simulation (these need only Node.js),
@@ -67,8 +67,9 @@ Arguments of npm test
                  the tests whose name matches are run.
   --shard I/N    only the I-th of N similar shares, for N machines
   --fresh        discard the earlier results of the selected files
-  --list         print the selected files and their usual durations, and run nothing
-  If a test is skipped, the exit status is 1, unless you set PGCM_ALLOW_SKIPPED=1. The gate allows no skipped test.
+  --list         print the selected files with their usual durations and the expected total, and run nothing
+  gate, integrations, all and changed go on where they stopped, unless a file of the checkout has changed.
+  If a test is skipped, the exit status is 1. PGCM_ALLOW_SKIPPED=1 allows it, except in gate and integrations.
 
 If a command needs root, and you are not root, the command says so, and reruns itself with sudo.
 
@@ -115,8 +116,7 @@ const commands = {
       const machine = { isRoot, linuxProblems, playgroundProblems, trySudo };
       const { parts, leftOut, usesSudo } = chooseParts(wanted, machine, process.env);
       if (usesSudo) return againAsRoot(['test', ...args]);
-      const needsPlayground =
-        !wanted.lists && !wanted.records && parts.some((part) => playgroundParts.includes(part));
+      const needsPlayground = !wanted.lists && parts.some((part) => playgroundParts.includes(part));
       wanted = { ...wanted, parts, leftOut, needsPlayground };
       prepare(true);
       // The tests use WAL segments of 1 MB, so that pg_rewind has less to copy.

@@ -7,7 +7,7 @@ const parts = ['lint', 'unit', 'linux', 'node', 'model', 'simulation', 'contract
 /** The parts `node` and `releases` are left out, because they only repeat these. */
 const searched = ['unit', 'linux', 'model', 'simulation', 'contract', 'acceptance'];
 
-const usage = `usage: npm test -- [ci | gate | due | all | record | changed [COMMIT] | [${parts.join('|')}]... [PATTERN]] [--shard I/N] [--fresh] [--list]`;
+const usage = `usage: npm test -- [ci | gate [SUBJECT] | integrations [SUBJECT] | all | changed [COMMIT] | [${parts.join('|')}]... [PATTERN]] [--shard I/N] [--fresh] [--list]`;
 
 /**
  * @param {readonly string[]} args
@@ -20,14 +20,11 @@ export function parseTestArguments(args) {
   if (kept !== undefined)
     throw new Problem([`npm has kept --${kept} for itself. Put -- before it.`, usage], 2);
   const { values, positionals } = split(args);
-  const chosen = choose(positionals);
-  const lists = values.list === true;
-  if (chosen.records && args.length > 1) throw new Problem(['record takes no options', usage], 2);
   return {
-    ...chosen,
+    ...choose(positionals),
     shard: values.shard === undefined ? undefined : shardOf(values.shard),
     isFresh: values.fresh === true,
-    lists,
+    lists: values.list === true,
   };
 }
 
@@ -47,17 +44,15 @@ function choose(words) {
   if (first === undefined) return { parts: ['lint', ...searched], level: 'basic', mayLeaveOut: true };
   if (first === 'ci' && rest.length === 0) return { parts: searched, level: 'ci', mayLeaveOut: true };
   if (first === 'all' && rest.length === 0) return { parts, resumes: true };
-  if (first === 'gate' && rest.length === 0) return { parts, isGate: true };
-  if (first === 'due' && rest.length === 0)
-    return { parts: parts.filter((part) => part !== 'lint'), isDue: true };
-  if (first === 'record' && rest.length === 0) return { parts, records: true };
+  if (['gate', 'integrations'].includes(first) && rest.length <= 1)
+    return { parts: parts.filter((part) => part !== 'lint'), level: first, subject: rest[0], resumes: true };
   if (first === 'changed' && rest.length <= 1)
     return { parts, resumes: true, since: rest[0] ?? 'HEAD', mayLeaveOut: true };
   const pattern = parts.includes(words.at(-1)) ? undefined : words.at(-1);
   const named = pattern === undefined ? words : words.slice(0, -1);
   if (
     named.some((word) => !parts.includes(word)) ||
-    ['all', 'changed', 'ci', 'gate', 'due', 'record'].includes(pattern)
+    ['all', 'changed', 'ci', 'gate', 'integrations'].includes(pattern)
   )
     throw new Problem([`wrong arguments: '${words.join(' ')}'`, usage], 2);
   return {

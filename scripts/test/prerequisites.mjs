@@ -26,7 +26,7 @@ const rootParts = ['node', ...playgroundParts];
 export function chooseParts(wanted, machine, environment) {
   let { parts } = wanted;
   const leftOut = [];
-  if (wanted.lists || wanted.records) return { parts, leftOut, usesSudo: false };
+  if (wanted.lists) return { parts, leftOut, usesSudo: false };
   const isCi = !['', 'false', '0'].includes(environment.CI ?? '');
 
   const check = (group, findProblems) => {

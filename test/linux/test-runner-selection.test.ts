@@ -6,6 +6,7 @@ import { dirname, join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { Checkout } from '../../scripts/test/runner/checkout.js';
+import { keyOf } from '../../scripts/test/runner/plan.js';
 import { changedSince, select, type Wanted } from '../../scripts/test/runner/selection.js';
 import { stagesFor, type Stage } from '../../scripts/test/runner/stages.js';
 import { packageFile } from '../../src/util/files/package-root.js';
@@ -69,6 +70,12 @@ describe('npm test selects', () => {
     assert.equal(names(['contract']), 'b slow');
   });
 
+  it('a slow file that no list names for the gate', () => {
+    assert.equal(names(['gate']), 'slow whole');
+    assert.equal(names(['gate', 'other']), 'slow whole');
+    assert.equal(names(['integrations']), '');
+  });
+
   it('files by their name, and otherwise tests by theirs', () => {
     assert.equal(names(['^(b|whole)$']), 'b whole');
     assert.equal(selected(['^b$'])[0]?.only, undefined);
@@ -88,6 +95,8 @@ describe('npm test selects', () => {
       ['all', 'unit'],
       ['unit', 'all'],
       ['unit', 'ci'],
+      ['unit', 'integrations'],
+      ['gate', 'etcd', 'backups'],
       ['--fast'],
       ['changed', 'a', 'b'],
     ])
@@ -150,12 +159,18 @@ describe('npm test -- changed runs, after a change of', () => {
   });
 });
 
-describe("a test file's key", () => {
-  const keyIn = (other: Checkout) => other.hash(selected(['^a$'])[0]?.inputs ?? []);
+describe('the key of a result', () => {
+  const keyIn = (other: Checkout) => keyOf(other, {});
 
-  it('changes with its inputs, and with nothing else', () => {
-    assert.equal(keyIn(checkoutWith({ ...sources, 'src/other.ts': 'x' })), keyIn(checkout));
-    assert.notEqual(keyIn(checkoutWith({ ...sources, 'src/b.ts': 'x' })), keyIn(checkout));
+  it('changes with any edited or new file, but not with what a run writes', () => {
+    for (const file of [...Object.keys(sources), 'new'])
+      assert.notEqual(keyIn(checkoutWith({ ...sources, [file]: 'x' })), keyIn(checkout), file);
+    assert.equal(keyIn(checkoutWith({ ...sources, 'dist/a.js': 'x', 'gate.log': 'x' })), keyIn(checkout));
+  });
+
+  it('changes with a variable that chooses cases', () => {
+    assert.notEqual(keyOf(checkout, { PGCM_TEST_CASES: 'all' }), keyIn(checkout));
+    assert.equal(keyOf(checkout, { PGCM_HOST_LOGS: '/tmp', TERM: 'dumb' }), keyIn(checkout));
   });
 
   it('is known to be outdated after an edit during the build', () => {

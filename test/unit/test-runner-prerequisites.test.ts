@@ -76,7 +76,7 @@ describe('npm test', () => {
   it('fails instead in CI, in the gate, and for a part that was asked for', () => {
     for (const machine of [withoutSudo, fedora, mac]) {
       assert.throws(() => choose(machine, [], { CI: 'true' }), /cannot run here[^]*CI is set/);
-      for (const word of ['gate', 'all', 'due', 'contract'])
+      for (const word of ['gate', 'all', 'integrations', 'contract'])
         assert.throws(() => choose(machine, [word]), /cannot run here[^]*need only Node.js/);
     }
   });

@@ -6,6 +6,7 @@ import { after, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { attemptAll } from '../../scripts/test/runner/attempts.js';
 import { Journal } from '../../scripts/test/runner/journal.js';
+import { listing } from '../../scripts/test/runner/listing.js';
 import { noResult, type Result } from '../../scripts/test/runner/results.js';
 import { inOrder, runJobs, shardOf, type Job } from '../../scripts/test/runner/schedule.js';
 import { summary } from '../../scripts/test/runner/summary.js';
@@ -69,6 +70,20 @@ describe('the order of test files', () => {
       ['j9', 'j4', 'j2'],
       ['j7', 'j5', 'j3'],
     ]);
+  });
+});
+
+describe('the list of test files', () => {
+  it('ends with the time that those without a result need', () => {
+    const files = [job('alone', 60_000, Infinity), job('half', 400_000), job('new', undefined)];
+    assert.match(
+      listing([...files, { ...job('done', 900_000), isDone: true }]),
+      /\nEach \? counts as 300\.0 s\.\nFiles to run: 3 of 4\. .* add up to 12\.7 min\. Expect about 410\.0 s .*\n$/,
+    );
+  });
+
+  it('expects no less time than the longest file takes', () => {
+    assert.match(listing([job('half', 400_000)]), /Expect about 400\.0 s/);
   });
 });
 
@@ -146,12 +161,10 @@ describe('the results of test files', () => {
     assert.equal((await run('later', { a: ['pass'] })).isPassed, true);
   });
 
-  it('survive a line that was cut off, and give the duration of the last pass', async () => {
+  it('survive a line that was cut off', async () => {
     await run('cut', { a: ['pass'] });
     appendFileSync(join(folder, 'cut'), '\n{"id":"b","ke');
     await run('cut', { a: [], b: ['pass'] });
     assert.deepEqual((await run('cut', { a: [], b: [] })).ran, []);
-    await run('cut', { a: ['fail', 'fail'] }, { key: 'two' });
-    assert.equal(new Journal(join(folder, 'cut')).lastPass('a')?.seconds, 1);
   });
 });

@@ -5,7 +5,7 @@ import { inOrder, runJobs, type Job } from './schedule.js';
 
 export interface Attempt {
   readonly result: Result;
-  /** False if the result says nothing about the key: only some tests ran, or the inputs were edited meanwhile. */
+  /** False if the result says nothing about the key: only some tests ran, or the checkout was edited meanwhile. */
   readonly isWhole: boolean;
 }
 

@@ -1,19 +1,16 @@
 // Most unit files take less time than Node.js needs to start and to load their imports. So they share processes.
-import type { Checkout } from './checkout.js';
 import type { Planned } from './plan.js';
 
 /** The same on every machine, so that a file has the same neighbours in CI. */
 const batchesPerStage = 4;
 
 /** Replaces the files that can share a process with a few batches. A batch runs and is judged like one file. */
-export function inBatches(files: readonly Planned[], checkout: Checkout): readonly Planned[] {
+export function inBatches(files: readonly Planned[]): readonly Planned[] {
   const sharing = files.filter(({ canShareProcess }) => canShareProcess);
   const batches = [...new Set(sharing.map(({ stage }) => stage))].flatMap((stage) => {
     const own = sharing.filter((file) => file.stage === stage);
     const size = Math.ceil(own.length / batchesPerStage);
-    return own.flatMap((first, at) =>
-      at % size === 0 ? [batchOf(first, own.slice(at, at + size), checkout)] : [],
-    );
+    return own.flatMap((first, at) => (at % size === 0 ? [batchOf(first, own.slice(at, at + size))] : []));
   });
   return [...batches, ...files.filter(({ canShareProcess }) => !canShareProcess)];
 }
@@ -23,14 +20,12 @@ export function withoutPasses(output: string): string {
   return output.replaceAll(/^( *✔| +▶) .*\n/gm, '');
 }
 
-function batchOf(first: Planned, files: readonly Planned[], checkout: Checkout): Planned {
+function batchOf(first: Planned, files: readonly Planned[]): Planned {
   if (files.length === 1) return first;
   return {
     ...first,
     id: `${first.id} and ${files.length - 1} more`,
     batch: files.map(({ source }) => source),
-    inputs: [...new Set(files.flatMap(({ inputs }) => inputs))],
-    key: checkout.hash([], ...files.map(({ key }) => key)),
     ms: files.reduce((sum, { ms = 0 }) => sum + ms, 0),
   };
 }

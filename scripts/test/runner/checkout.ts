@@ -21,9 +21,9 @@ export class Checkout {
     return this.#content(file).text;
   }
 
-  /** A hash of the names and contents of the files, as they were when first read. */
-  hash(files: readonly string[], ...texts: readonly string[]): string {
-    const parts = [texts, files.map((file) => [file, this.#content(file).hash])];
+  /** A hash of the texts, and of the names and contents of all files, as they were when first read. */
+  hash(...texts: readonly string[]): string {
+    const parts = [texts, this.files.map((file) => [file, this.#content(file).hash])];
     return createHash('sha256').update(JSON.stringify(parts)).digest('hex').slice(0, 16);
   }
 

@@ -9,9 +9,10 @@ import { PlaygroundError } from '../../../playground/errors.js';
 import { nodeVersion } from '../../../playground/host-node.js';
 import { cacheRoot, repository } from '../../../playground/paths.js';
 import { endLeftPlaygrounds, playgroundProgram } from './left-playgrounds.js';
+import { isSlow } from './levels.js';
 import { noResult, type Print, type Result } from './results.js';
 import type { TestFile } from './selection.js';
-import type { Kind } from './stages.js';
+import { isShort, type Kind } from './stages.js';
 import { runTestProcess } from './test-process.js';
 
 /** Generous, so that a slow machine does not exceed them. */
@@ -23,6 +24,9 @@ const limitMinutes: Readonly<Record<Kind, number>> = {
   contract: 20,
   acceptance: 40,
 };
+
+/** Room for a journey of half an hour on a slow machine, or for every case of a sweep. */
+const slowLimitMinutes = 90;
 
 export class FileRunner {
   readonly #playgrounds = `/run/pgcm-test-${process.pid}`;
@@ -77,7 +81,7 @@ export class FileRunner {
     const result = await runTestProcess({
       command: await this.#command(file),
       folder: repository,
-      timeoutMs: limitMinutes[kind] * 60_000,
+      timeoutMs: (isSlow(file.level) && !isShort(kind) ? slowLimitMinutes : limitMinutes[kind]) * 60_000,
       mayBeEmpty: !file.isWhole,
       signal: this.signal,
       print,
@@ -108,7 +112,7 @@ export class FileRunner {
     return this.#shellFolder;
   }
 
-  async #command({ stage, source, batch, only, isBasic }: TestFile): Promise<readonly string[]> {
+  async #command({ stage, source, batch, only, level }: TestFile): Promise<readonly string[]> {
     const options = (root: string): readonly string[] => [
       '--enable-source-maps',
       ...['--test-reporter', `${root}/scripts/test/reporter.mjs`, '--test-reporter-destination', 'stdout'],
@@ -117,7 +121,7 @@ export class FileRunner {
       ...(batch ?? [source]).map((file) => join(root, 'dist', file.replace(/\.ts$/, '.js'))),
     ];
     if (stage.kind === 'contract') {
-      if (!isBasic) await this.#providePgbouncer();
+      if (level !== 'basic') await this.#providePgbouncer();
       return [process.execPath, playgroundProgram, 'layer', 'exec', '--', 'node', ...options('/opt/pgcm')];
     }
     if (stage.node !== undefined) return [await this.#node(stage.node), ...options(repository)];

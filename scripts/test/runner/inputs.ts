@@ -1,4 +1,4 @@
-// Which files can change the result of a test file. This decides which results still hold, and what `changed` may run.
+// Which files can change the result of a test file. This decides what `changed` may run.
 import { basename, dirname, join } from 'node:path';
 import type { Checkout } from './checkout.js';
 
@@ -9,7 +9,7 @@ const common = /^(package(-lock)?\.json$|tsconfig\.json$|(agent|proto|systemd|te
 const layer = /^(playground|docker)\//;
 
 /** What no test on real programs uses, unless its code imports or names it. */
-const usedByName = /^(test\/.*\.ts$|scripts\/test\/|\.ci\/|\.ox|\.gitignore$)|\.md$/;
+const usedByName = /^(test\/.*\.ts$|scripts\/test\/|\.ci\/|\.github\/|\.ox|\.gitignore$)|\.md$/;
 
 /** Code with one of these can read or run any file of the checkout. */
 const reachesOut =
@@ -21,7 +21,7 @@ const usesBundle = /\bprogramFile\(\)(?!:)|\bpackageFile\('dist', 'pgcm', '(web|
 /** What the bundle is made from. */
 const bundled = /^(src|scripts\/lib)\//;
 
-export const importedNames = /\b(?:from|import) ?\(?'(\.[^']+)'/g;
+const importedNames = /\b(?:from|import) ?\(?'(\.[^']+)'/g;
 
 export interface Inputs {
   /** The file itself, and what it imports directly or indirectly. */

@@ -1,15 +1,12 @@
 // The results of all runs in this checkout. One line is appended for each, so an interruption loses nothing.
 import { appendFileSync, existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import type { LastPass } from './records.js';
 import { hasFailed, type Result } from './results.js';
 
-/** A test file, and a hash of everything that can change its result. */
+/** A test file, and a hash of the code and settings that it runs with. */
 export interface Keyed {
   readonly id: string;
   readonly key: string;
-  /** For a slow file, a hash of only the test and the code of its subject. */
-  readonly subjectKey?: string | undefined;
 }
 
 /** A line without a result discards the earlier results for its key. */
@@ -33,19 +30,8 @@ export class Journal {
     return own.slice(discarded + 1).flatMap(({ result }) => result ?? []);
   }
 
-  /** The last pass in any build. That of a flaky file does not count, so the file keeps its turn. */
-  lastPass(id: string): LastPass | undefined {
-    const line = this.#lines.findLast(
-      (one) =>
-        one.id === id && one.result !== undefined && isPass(one.result) && !this.results(one).some(hasFailed),
-    );
-    return (
-      line?.result && { seconds: Math.ceil(line.result.ms / 1000), at: line.at, subject: line.subjectKey }
-    );
-  }
-
-  add({ id, key, subjectKey }: Keyed, result: Result): void {
-    this.#append({ id, key, subjectKey, at: new Date().toISOString(), result });
+  add({ id, key }: Keyed, result: Result): void {
+    this.#append({ id, key, at: new Date().toISOString(), result });
   }
 
   discard(file: Keyed): void {

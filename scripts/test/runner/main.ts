@@ -11,11 +11,11 @@ import { inBatches, withoutPasses } from './batches.js';
 import { Checkout } from './checkout.js';
 import { FileRunner } from './file-runner.js';
 import { isPass, Journal } from './journal.js';
+import { isSlow } from './levels.js';
 import { lint } from './lint.js';
-import { plan, recordsOf, type Planned } from './plan.js';
-import { readRecords, recordsFile, writeRecords } from './records.js';
+import { listing } from './listing.js';
+import { plan, type Planned } from './plan.js';
 import { countLine, duration, hasFailed } from './results.js';
-import { inOrder } from './schedule.js';
 import { changedSince, select, type Wanted } from './selection.js';
 import { stagesFor } from './stages.js';
 import { describeLeftOut, summary, type Row } from './summary.js';
@@ -32,21 +32,11 @@ export async function runTests(wanted: Wanted): Promise<number> {
     const journal = new Journal(join(resultsFolder, 'journal.jsonl'));
     const changed = wanted.since === undefined ? undefined : changedSince(repository, wanted.since);
     const selected = select(wanted, stagesFor(process.env, process.versions.node), checkout, changed);
-    const files = plan(wanted, selected, checkout, { records: readRecords(repository), journal });
-    if (wanted.records === true) {
-      writeRecords(repository, recordsOf(files));
-      say(`${recordsFile} now has the results of this checkout. Commit it with the release`);
-      return 0;
-    }
+    const files = plan(selected, checkout, wanted.shard);
     if (files.length === 0 && wanted.parts.some((part) => part !== 'lint')) say(whyNoFile(wanted));
     if (wanted.lists !== true) return await run(wanted, files, checkout, journal);
-    for (const file of inOrder(files)) {
-      const isDone = wanted.resumes === true && wanted.isFresh !== true && journal.results(file).some(isPass);
-      const time = file.ms === undefined ? '?' : duration(file.ms);
-      const turn = wanted.isGate === true && !file.isInGate ? ' (its turn)' : '';
-      const subject = file.subject === undefined ? '' : ` [${file.subject.name}]`;
-      print(`${time.padStart(9)}  ${file.id}${subject}${turn}${isDone ? ' (has a result)' : ''}\n`);
-    }
+    const resumes = wanted.resumes === true && wanted.isFresh !== true;
+    print(listing(files.map((file) => ({ ...file, isDone: resumes && journal.results(file).some(isPass) }))));
     return 0;
   } catch (error) {
     if (!(error instanceof PlaygroundError)) throw error;
@@ -55,9 +45,8 @@ export async function runTests(wanted: Wanted): Promise<number> {
   }
 }
 
-function whyNoFile({ since, shard, pattern, isDue }: Wanted): string {
+function whyNoFile({ since, shard, pattern }: Wanted): string {
   const where = shard === undefined ? '' : ' in this shard';
-  if (isDue === true) return `each slow test${where} has passed since its subject changed`;
   if (since !== undefined) return `the changes since ${since} affect no test file${where}`;
   if (pattern === undefined) return `no test file is selected${where}. On Node.js 20, the part node is empty`;
   return (
@@ -105,14 +94,14 @@ async function run(
       print(`-- ${file.id}\n${file.batch === undefined ? output : withoutPasses(output)}`);
     for (const complaint of result.complaints) print(`✖ ${file.id}: ${complaint}\n`);
     print(`-- ${file.id}: ${countLine(result)} (${duration(result.ms)})\n`);
-    const edited = file.inputs.find((input) => checkout.isEdited(input));
+    const edited = checkout.files.find((one) => checkout.isEdited(one));
     if (edited !== undefined)
       print(`   This result is not kept, because ${edited} was edited during the run.\n`);
     return { result, isWhole: file.isWhole && edited === undefined };
   };
   // To continue a run, or to look into a failure, each file needs its own result.
   const isByFile = wanted.resumes === true || wanted.pattern !== undefined;
-  const verdicts = await attemptAll(isByFile ? files : inBatches(files, checkout), {
+  const verdicts = await attemptAll(isByFile ? files : inBatches(files), {
     journal,
     resumes: wanted.resumes === true,
     repeats: wanted.pattern === undefined,
@@ -124,7 +113,7 @@ async function run(
   rows.push(...verdicts.map(({ file, ...verdict }) => ({ id: file.id, stage: file.stage.name, ...verdict })));
   const { text, isPassed } = summary(rows, {
     ms: performance.now() - start,
-    allowsSkipped: process.env['PGCM_ALLOW_SKIPPED'] === '1' && wanted.isGate !== true,
+    allowsSkipped: process.env['PGCM_ALLOW_SKIPPED'] === '1' && !isSlow(wanted.level),
     leftOut: wanted.leftOut,
     stoppedBy: signal.aborted ? String(signal.reason) : undefined,
     pattern: wanted.pattern,

@@ -1,59 +1,37 @@
-// Adds what earlier runs know to the selected files, and leaves out those that are not due or not in this shard.
+// Gives the selected files their expected durations and their key, and leaves out those of other shards.
 import type { Checkout } from './checkout.js';
-import { nextTurns } from './gate.js';
-import type { Journal, Keyed } from './journal.js';
-import { later, type LastPass, type Records } from './records.js';
-import { shardOf, type Job } from './schedule.js';
-import type { TestFile, Wanted } from './selection.js';
+import type { Keyed } from './journal.js';
+import { nameOf } from './levels.js';
+import { shardOf, type Job, type Shard } from './schedule.js';
+import type { TestFile } from './selection.js';
 import { isShort } from './stages.js';
 
-export type Planned = TestFile & Job & Keyed & { readonly lastPass: LastPass | undefined };
+export type Planned = TestFile & Job & Keyed;
+
+/** Rough seconds for each file, in any stage. They are committed, because all machines must agree on the shards. */
+export const durationsFile = 'scripts/test/durations.json';
 
 /** These variables change where things are kept, or how results are judged, but no result. */
 const harmless = ['PGCM_ALLOW_SKIPPED', 'PGCM_HOST_LOGS', 'PGCM_PLAYGROUND_CACHE', 'PGCM_PLAYGROUND_DIR'];
 
-export function plan(
-  { shard, isGate, isDue }: Wanted,
-  files: readonly TestFile[],
-  checkout: Checkout,
-  { records, journal }: { readonly records: Records; readonly journal: Journal },
-): readonly Planned[] {
+export function plan(files: readonly TestFile[], checkout: Checkout, shard?: Shard): readonly Planned[] {
+  const durations = JSON.parse(checkout.text(durationsFile)) as Readonly<Record<string, number>>;
+  const key = keyOf(checkout, process.env);
   const all = files.map((file) => {
-    // Shards must agree, so they cannot use what only this machine knows.
-    const lastPass = later(records[file.id], shard === undefined ? journal.lastPass(file.id) : undefined);
-    const seconds = lastPass?.seconds ?? (isShort(file.stage.kind) ? 1 : undefined);
-    const subjectKey = file.isQuick ? undefined : checkout.hash(file.about);
-    return {
-      ...file,
-      lastPass,
-      subjectKey,
-      passedAt: lastPass?.at,
-      ms: seconds === undefined ? undefined : seconds * 1000,
-    };
+    const { kind } = file.stage;
+    const seconds = durations[`${kind}: ${nameOf(file.source)}`] ?? (isShort(kind) ? 1 : undefined);
+    return { ...file, key, ms: seconds === undefined ? undefined : seconds * 1000 };
   });
-  const turns = nextTurns(all.filter(({ isInGate }) => !isInGate));
-  const chosen = all
-    .filter((file) => isGate !== true || file.isInGate || turns.includes(file))
-    .filter((file) => isDue !== true || (!file.isQuick && file.subjectKey !== file.lastPass?.subject));
+  if (shard === undefined) return all;
   // Only some machines have the part `node`, so it must not change how the rest is split.
-  const groups = [true, false].map((isNode) =>
-    chosen.filter(({ stage }) => isNode === (stage.part === 'node')),
-  );
-  return (shard === undefined ? chosen : groups.flatMap((group) => shardOf(group, shard))).map((file) => {
-    const variables = Object.entries({ ...process.env, ...file.stage.environment })
-      .filter(([name]) => name.startsWith('PGCM_') && !harmless.includes(name))
-      .map((variable) => variable.join('='));
-    return { ...file, key: checkout.hash(file.inputs, process.version, ...variables.sort()) };
-  });
+  const groups = [true, false].map((isNode) => all.filter(({ stage }) => isNode === (stage.part === 'node')));
+  return groups.flatMap((group) => shardOf(group, shard));
 }
 
-/** Quick files take no turns, so only their duration matters, and that of a short unit test does not. */
-export function recordsOf(files: readonly Planned[]): Records {
-  return Object.fromEntries(
-    files.flatMap(({ id, stage, isQuick, lastPass }) =>
-      lastPass === undefined || (isShort(stage.kind) && lastPass.seconds <= 5)
-        ? []
-        : [[id, isQuick ? { seconds: lastPass.seconds } : lastPass]],
-    ),
-  );
+/** A result counts only for the same checkout, version of Node.js, and PGCM_ variables. */
+export function keyOf(checkout: Checkout, environment: NodeJS.ProcessEnv): string {
+  const variables = Object.entries(environment)
+    .filter(([name]) => name.startsWith('PGCM_') && !harmless.includes(name))
+    .map((variable) => variable.join('='));
+  return checkout.hash(process.version, ...variables.sort());
 }

@@ -15,7 +15,12 @@ export interface Shard {
 }
 
 /** A new file may be slow, so it starts early. */
-const unknownMs = 600_000;
+export const unknownMs = 300_000;
+
+/** How much of the time of a machine with two processors the job takes up. */
+export function work({ ms = unknownMs, processors }: Job): number {
+  return (ms * Math.min(processors, 2)) / 2;
+}
 
 /** Longest first, so that no long file runs at the end while other processors idle. Files that run alone come last. */
 export function inOrder<T extends Job>(jobs: readonly T[]): T[] {
@@ -27,7 +32,6 @@ export function inOrder<T extends Job>(jobs: readonly T[]): T[] {
 
 /** Splits the jobs into shards of similar work. The result depends only on the jobs, so all machines agree. */
 export function shardOf<T extends Job>(jobs: readonly T[], { index, count }: Shard): T[] {
-  const work = (job: T): number => (job.ms ?? 1_000) * Math.min(job.processors, 2);
   const shards = Array.from({ length: count }, () => ({ work: 0, jobs: [] as T[] }));
   for (const job of jobs.toSorted((a, b) => work(b) - work(a) || (a.id < b.id ? -1 : 1))) {
     const lightest = shards.reduce((a, b) => (b.work < a.work ? b : a));

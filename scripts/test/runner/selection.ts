@@ -1,28 +1,21 @@
 // Finds the test files that the command line asks for.
 import { execFileSync } from 'node:child_process';
 import { messageOf, PlaygroundError } from '../../../playground/errors.js';
-import { isBasic } from './basic.js';
 import type { Checkout } from './checkout.js';
-import { isFixed } from './gate.js';
 import { InputFinder } from './inputs.js';
-import { OwnFiles, type SlowTest } from './own-files.js';
+import { isSlow, levelOf, nameOf, usualLevelOf, type Level } from './levels.js';
 import type { Shard } from './schedule.js';
 import type { Kind, Stage } from './stages.js';
 import { isCodeOf, isShared, subjects, type Subject } from './subjects.js';
 import type { LeftOut } from './summary.js';
 
-type Level = 'basic' | 'ci' | 'slow';
-
 /** The command line, as arguments.mjs has read it. */
 export interface Wanted {
   readonly parts: readonly string[];
   readonly pattern?: RegExp | undefined;
-  /** Only the quick files of `npm test`, or only those of `npm test -- ci`. */
-  readonly level?: Exclude<Level, 'slow'>;
-  /** Only the files of the release gate. */
-  readonly isGate?: boolean;
-  /** Only the slow files that have not passed since their subject changed. */
-  readonly isDue?: boolean;
+  readonly level?: Level;
+  /** Only the files of the subject with this name. */
+  readonly subject?: string | undefined;
   /** Only the files that the changes since this commit concern. */
   readonly since?: string;
   /** Whether the results of earlier runs count. */
@@ -30,8 +23,6 @@ export interface Wanted {
   readonly shard?: Shard | undefined;
   readonly isFresh?: boolean;
   readonly lists?: boolean;
-  /** Updates records.json, and runs nothing. */
-  readonly records?: boolean;
   /** Whether the run may pass without the parts that this machine cannot run. */
   readonly mayLeaveOut?: boolean;
   readonly leftOut?: readonly LeftOut[];
@@ -47,14 +38,9 @@ export interface TestFile {
   readonly canShareProcess: boolean;
   /** For a batch, the sources of all its files. */
   readonly batch?: readonly string[];
-  readonly inputs: readonly string[];
-  /** The inputs whose change makes a slow file due: its subject's code, its own files, and the pages that it follows. */
-  readonly about: readonly string[];
-  readonly subject: Subject | undefined;
-  readonly isQuick: boolean;
-  readonly isBasic: boolean;
-  /** Whether every run of the release gate includes it. */
-  readonly isInGate: boolean;
+  readonly level: Level;
+  /** Every file of a slow level has one, so that the runs of all subjects add up to the level. */
+  readonly subject: string | undefined;
   readonly processors: number;
   /** Runs only the tests with such a name. */
   readonly only: RegExp | undefined;
@@ -101,7 +87,7 @@ export function select(
     .flatMap((stage) =>
       sourcesOf(stage.kind, checkout)
         .filter((source) => wanted.level === undefined || wanted.level === levelOf(stage, source))
-        .map((source) => ({ stage, source, name: nameOf(stage.kind, source) }))
+        .map((source) => ({ stage, source, name: nameOf(source) }))
         .filter(({ name }) => stage.files?.test(name) ?? true),
     );
   const byName = candidates.filter(({ name }) => pattern?.test(name) ?? true);
@@ -111,38 +97,25 @@ export function select(
   const chosen =
     only === undefined ? byName : candidates.filter(({ source }) => words.test(checkout.text(source)));
   const finder = new InputFinder(checkout);
-  let ownFiles: OwnFiles | undefined;
-  return chosen.flatMap(({ stage, source, name }) => {
-    const { imported, include } = finder.of(source);
-    const id = `${stage.name}: ${name}`;
-    const subject = isQuick(stage, source) ? undefined : subjectOf(name);
-    const isInGate = isQuick(stage, source) || isFixed(id);
+  const files = chosen.flatMap(({ stage, source, name }): TestFile | [] => {
+    const level = levelOf(stage, source);
+    const subject = isSlow(level) && stage.part !== 'node' ? subjectOf(name) : undefined;
     const concerns = (file: string): boolean =>
       subject === undefined || ofTests.test(file) || isCodeOf(subject, file);
-    const selects = (file: string): boolean =>
-      include(file) && (concerns(file) || (isInGate && isShared(file)));
-    if (changed !== undefined && !changed.some(selects)) return [];
-    const inputs = checkout.files.filter(include);
-    let about = inputs;
-    if (subject !== undefined) {
-      ownFiles ??= new OwnFiles(checkout, finder, testsWithSubject(checkout));
-      const own = ownFiles.of(source);
-      about = inputs.filter((file) => own.has(file) || file.endsWith('.md') || isCodeOf(subject, file));
+    if (changed !== undefined) {
+      const inputs = changed.filter(finder.of(source).include);
+      if (!inputs.some((file) => concerns(file) || (level === 'gate' && isShared(file)))) return [];
     }
     const text = checkout.text(source);
-    const usual = processors[loadOf(stage.kind, imported, checkout)];
+    const usual = processors[loadOf(stage.kind, source, finder, checkout)];
     return {
-      id,
+      id: `${stage.name}: ${name}`,
       stage,
       source,
-      inputs,
-      about,
-      subject,
-      isQuick: isQuick(stage, source),
-      isBasic: levelOf(stage, source) === 'basic',
+      level,
+      subject: isSlow(level) ? (subject?.name ?? 'other') : undefined,
       canShareProcess:
-        stage.kind === 'unit' && levelOf(stage, source) === 'basic' && !needsOwnProcess.test(text),
-      isInGate,
+        stage.kind === 'unit' && usualLevelOf(stage.kind, source) === 'basic' && !needsOwnProcess.test(text),
       processors: /^export const needsMachineAlone =/m.test(text) ? Infinity : usual,
       only: only ?? stage.tests?.[name],
       isWhole: only === undefined,
@@ -150,9 +123,25 @@ export function select(
       packages: /^export const needsPackages = '(.+)'/m.exec(text)?.[1],
     };
   });
+  return wanted.subject === undefined ? files : ofSubject(files, wanted.subject);
 }
 
-function loadOf(kind: Kind, imported: ReadonlySet<string>, checkout: Checkout): keyof typeof processors {
+/** @throws PlaygroundError if there is no such file, because an empty run would pass */
+function ofSubject(files: readonly TestFile[], name: string): readonly TestFile[] {
+  const names = [...new Set(files.flatMap(({ subject }) => subject ?? []))].sort();
+  if (!names.includes(name))
+    throw new PlaygroundError(`this level has no subject '${name}'. Choose one of: ${names.join(', ')}`, 2);
+  return files.filter(({ subject }) => subject === name);
+}
+
+function loadOf(
+  kind: Kind,
+  source: string,
+  finder: InputFinder,
+  checkout: Checkout,
+): keyof typeof processors {
+  if (kind !== 'contract' && kind !== 'acceptance') return kind;
+  const imported = finder.importedBy(source);
   const boots = (file: string): boolean => file.startsWith('test/') && bootsHosts.test(checkout.text(file));
   if (kind === 'acceptance' && [...imported].some(boots)) return 'installedHosts';
   return imported.has('test/contract/native-cluster.ts') ? 'loopbackCluster' : kind;
@@ -164,30 +153,6 @@ function sourcesOf(kind: Kind, checkout: Checkout): readonly string[] {
 
 function subjectOf(name: string): Subject | undefined {
   return subjects.find(({ tests }) => tests.test(name));
-}
-
-/** This does not depend on the selection, so that a pass counts whichever command has run the file. */
-function testsWithSubject(checkout: Checkout): readonly SlowTest[] {
-  return (['simulation', 'contract', 'acceptance'] as const).flatMap((kind) =>
-    sourcesOf(kind, checkout).flatMap((source) => {
-      const subject = subjectOf(nameOf(kind, source));
-      return subject === undefined ? [] : [{ source, subject }];
-    }),
-  );
-}
-
-function isQuick({ kind, part }: Stage, source: string): boolean {
-  if (part === 'releases' || source.endsWith('.slow.test.ts')) return false;
-  return ['unit', 'linux', 'model', 'simulation'].includes(kind) || source.endsWith('.quick.test.ts');
-}
-
-function levelOf(stage: Stage, source: string): Level {
-  if (!isQuick(stage, source)) return 'slow';
-  return isBasic(stage.kind, nameOf(stage.kind, source)) ? 'basic' : 'ci';
-}
-
-function nameOf(kind: Kind, source: string): string {
-  return source.slice(`test/${kind}/`.length).replace(/(\.quick|\.slow)?\.test\.ts$/, '');
 }
 
 /** The files that differ from the last common ancestor of `commit` and HEAD, including new and deleted ones. */

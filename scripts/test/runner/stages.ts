@@ -14,6 +14,8 @@ export interface Stage {
   /** The word that selects it on the command line. */
   readonly part: string;
   readonly kind: Kind;
+  /** The level of all its files. By default, each file has its own. */
+  readonly level?: 'gate' | 'integrations';
   /** Selects files by name. The default is all. */
   readonly files?: RegExp;
   /** For these files, selects tests by name. */
@@ -51,9 +53,17 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
   const repeated = (name: string, kind: Kind, files: RegExp, variables: Record<string, string>): Stage => ({
     name,
     part: 'releases',
+    level: 'integrations',
     kind,
     files,
     environment: variables,
+  });
+  const onOldestNode = (name: string, kind: Kind): Stage => ({
+    name,
+    part: 'node',
+    level: 'integrations',
+    kind,
+    node: oldestNode,
   });
   // The old version comes from conda-forge: Debian's minor releases are newer, and store column options that an earlier
   // release of the next version rejects. With one version, the new one is Debian 13's.
@@ -66,10 +76,7 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
     plain('linux'),
     ...(nodeVersion.startsWith(`${oldestNode}.`)
       ? []
-      : [
-          { ...plain('unit'), name: `node ${oldestNode}`, part: 'node', node: oldestNode },
-          { ...plain('linux'), name: `linux on node ${oldestNode}`, part: 'node', node: oldestNode },
-        ]),
+      : [onOldestNode(`node ${oldestNode}`, 'unit'), onOldestNode(`linux on node ${oldestNode}`, 'linux')]),
     plain('model'),
     plain('simulation'),
     // A major upgrade needs a second version, and pgvector needs Debian 13.
@@ -90,7 +97,8 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
         tests: { recover: /^on the synchronous standby/ },
       },
     ]),
-    repeated('upgrade from 15', 'contract', /^native-upgrade/, upgrade('15')),
+    // This is no repetition: `pgcm upgrade` cannot be tested with one version.
+    { ...repeated('upgrade from 15', 'contract', /^native-upgrade/, upgrade('15')), level: 'gate' },
     repeated('import from 14', 'contract', oneOf('native-import'), {
       PGCM_POSTGRESQL: `${newestPostgresql},14`,
     }),

@@ -2,6 +2,7 @@
 import { oneOf } from './stages.js';
 
 export interface Subject {
+  /** The word that selects it on the command line. */
   readonly name: string;
   /** The names of its slow test files, in any folder. A file has exactly one subject. */
   readonly tests: RegExp;
@@ -46,7 +47,7 @@ export const subjects: readonly Subject[] = [
     postgres('server data/ disk/ process/ promotion/ replication/ settings/ slots/ wal/'),
   ),
   subject(
-    'PostgreSQL',
+    'postgresql',
     [
       'server-(?!archive|own-archive|first-rules).*',
       'postgres(-.*)?|disk-probe|wal-(disk|sectors)|login-probes|stop-postgres',
@@ -85,24 +86,19 @@ export const subjects: readonly Subject[] = [
       'test/drivers/',
     ],
   ),
-  subject(
-    'virtual address',
-    ['vip'],
-    src('setup/vip/ setup/programs/virtual-address cli/setup/vip'),
-    'systemd/pgcm-vip',
-  ),
+  subject('vip', ['vip'], src('setup/vip/ setup/programs/virtual-address cli/setup/vip'), 'systemd/pgcm-vip'),
   subject(
     'etcd',
     ['etcd-.*|native-two-clusters'],
     src('adapters/etcd/ operations/upkeep/etcd-health operations/upkeep/turns'),
   ),
-  subject('Pacemaker', ['(agent|pacemaker)(-.*)?'], src('managers/pacemaker/ member/director member/act/'), [
+  subject('pacemaker', ['(agent|pacemaker)(-.*)?'], src('managers/pacemaker/ member/director member/act/'), [
     'agent/',
     'templates/cluster.',
     'systemd/pacemaker',
   ]),
   subject(
-    'Patroni',
+    'patroni',
     ['patroni(-.*)?|move-in'],
     src('managers/patroni/ setup/move/ setup/takeover/ cli/move/ domain/move/'),
     'systemd/patroni',
@@ -130,7 +126,7 @@ export const subjects: readonly Subject[] = [
     postgres('archive/ data/'),
   ),
   subject(
-    'major upgrade',
+    'major-upgrade',
     ['major-upgrade|native-upgrade.*'],
     src(
       'operations/upgrade/ operations/kinds/upgrade operations/switchover/upgrade-pause cli/operations/upgrade',
@@ -162,7 +158,7 @@ export const subjects: readonly Subject[] = [
     'systemd/',
   ),
   subject(
-    'certificates and API',
+    'certificates-and-api',
     ['certificates|certificate-reload|renew|cli-tls|grpc-limits'],
     src('setup/certificates/ operations/upkeep/ cli/setup/certificates cli/setup/renew adapters/grpc/'),
     'proto/',
@@ -202,7 +198,7 @@ export function isCodeOf({ code }: Subject, file: string): boolean {
   return code.some((start) => file.startsWith(start));
 }
 
-/** Code that all subjects use, such as src/util/. A change of it selects the fixed files of the release gate. */
+/** Code that all subjects use, such as src/util/. A change of it selects every file of the gate that uses it. */
 export function isShared(file: string): boolean {
   return !subjects.some((one) => isCodeOf(one, file));
 }

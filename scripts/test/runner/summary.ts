@@ -44,7 +44,7 @@ export function summary(
   const problems = [
     ...(all.skipped.length > 0 && !allowsSkipped
       ? [
-          'Tests were skipped, so the exit status is 1. To allow that outside the gate, set PGCM_ALLOW_SKIPPED=1.',
+          'Tests were skipped, so the exit status is 1. To allow that outside gate and integrations, set PGCM_ALLOW_SKIPPED=1.',
         ]
       : []),
     ...(pattern !== undefined && countOf(sum(done.filter(({ stage }) => stage !== 'lint'))) === 0

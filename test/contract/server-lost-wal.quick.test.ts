@@ -134,21 +134,23 @@ describe("what a member's files say about its WAL", () => {
       assert.equal(await wal.offer(end, undefined, never), 0n);
     });
 
-  it('follows no donor whose stream would overwrite its own WAL with other bytes', async () => {
-    const { old, next } = await members.startPair();
-    const sector = await nextSector(old);
-    await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
-    await next.catchesUpWith(old);
-    await disconnect(next);
-    await old.ask('INSERT INTO t VALUES (0)');
-    const timeline = await ownWal(next.options).timeline(never);
-    const end = { timeline, position: await positionOn(next, 'pg_last_wal_replay_lsn') };
-    const server = new PostgresServer(next.options, silentLog);
-    await server.follow(old.upstream, never, end);
-    await next.catchesUpWith(old);
-    spoil(old.options.dataDirectory, sector);
-    await assert.rejects(server.follow(old.upstream, never, end), /does not fetch the longer WAL/);
-  });
+  for (const place of ['within a file', 'with a file'])
+    it(`follows no donor whose bytes differ from its own WAL, which ends ${place}`, async () => {
+      const { old, next } = await members.startPair();
+      const sector = await nextSector(old);
+      await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
+      if (place === 'with a file') await old.ask('SELECT pg_switch_wal()');
+      await next.catchesUpWith(old);
+      await disconnect(next);
+      await old.ask('INSERT INTO t VALUES (0)');
+      const timeline = await ownWal(next.options).timeline(never);
+      const end = { timeline, position: await positionOn(next, 'pg_last_wal_replay_lsn') };
+      const server = new PostgresServer(next.options, silentLog);
+      await server.follow(old.upstream, never, end);
+      await next.catchesUpWith(old);
+      spoil(old.options.dataDirectory, sector);
+      await assert.rejects(server.follow(old.upstream, never, end), /does not fetch the longer WAL/);
+    });
 
   it('doubts earlier data that was written without a promotion, but not a snapshot of the primary', async () => {
     const { old, next } = await members.startPair();

@@ -92,7 +92,7 @@ describe('the loop that runs PostgreSQL', () => {
     const observer = {
       ...{ stream: { follows: undefined, difference: 'other WAL' }, acceptsQueries: false },
       ...walParts(),
-      contest: { passOver: (name: string) => did.push(`pass over ${name}`) },
+      contest: { passOver: ({ name }: Upstream) => did.push(`pass over ${name}`) },
       look: () =>
         failures.has('look')
           ? Promise.reject(new Error('slow disk'))

@@ -802,17 +802,21 @@ describe('a member whose disk may have lost WAL', () => {
     it('turns to the next donor at once if the WAL of the first does not fit, and then takes over', async () => {
       const host = await restarted('pg02');
       const donor = async () => after(host).then(async () => (await host.look()).donor?.name);
+      const passOver = async () => host.observer.contest.passOver((await host.look()).donor ?? assert.fail());
       const offers = { pg01: { walEnd: 0n, walOffer: 0x280n }, pg03: { walOffer: 0x300n } };
       hears(host, offers);
       assert.equal(await donor(), 'pg03');
-      host.observer.contest.passOver('pg03');
+      await passOver();
       assert.equal(await donor(), 'pg01');
-      host.observer.contest.passOver('pg01');
+      await passOver();
       assert.equal(await after(host), 'lost');
       host.reports({});
       await after(host);
       hears(host, offers);
       assert.equal(await donor(), 'pg03', 'at the next loss of the primary');
+      await passOver();
+      host.role = at(0x180n);
+      assert.equal(await donor(), 'pg03', 'after its own replay has ended early');
     });
 
     it('waits for as long as that member needs to read its WAL', async () => {
@@ -833,10 +837,20 @@ describe('a member whose disk may have lost WAL', () => {
       assert.deepEqual([decision, (await donor.look()).progress], ['fetch', undefined]);
     });
 
-    it('fetches its WAL after all, if a better candidate never claims', async () => {
+    it('fetches no WAL that was checked only for a better candidate', async () => {
       const host = await restarted('pg01');
       hears(host, { pg02: { walEnd: 0x280n }, pg03: { walOffer: 0x300n } });
-      assert.equal(await after(host, 91_000), 'fetch');
+      assert.equal(await after(host, 91_000), 'lost');
+    });
+
+    it('that member reads again if a candidate turns up whose WAL reaches beyond the obstacle', async () => {
+      const host = await restarted('pg03');
+      const offer = async () => after(host).then(async () => (await host.look()).walOffer);
+      host.files.offer = ({ position }) => Promise.resolve(position < 0x150n ? 0n : 0x200n);
+      hears(host, { pg01: { walEnd: 0x120n } });
+      assert.equal(await offer(), 0n);
+      hears(host, { pg01: { walEnd: 0x120n }, pg02: { walEnd: 0x180n } });
+      assert.equal(await offer(), 0x200n);
     });
 
     it('fetches nothing after pgcm adopt, or if it has kept its WAL', async () => {

@@ -319,7 +319,7 @@ export class ControlLoop implements Service {
       case 'follow': {
         const from = upstreamOf(shared, local.donor?.name ?? primary);
         await server.follow(from, signal, local.donor?.after).catch((error: unknown) => {
-          if (local.donor !== undefined && hasCode(error, 'conflict')) observer.contest.passOver(from.name);
+          if (local.donor !== undefined && hasCode(error, 'conflict')) observer.contest.passOver(local.donor);
           throw error;
         });
         observer.stream.follows = from;

@@ -38,12 +38,10 @@ export function awaitedRivals(own: Contender, rivals: readonly Rival[]): readonl
     wasPrimary && rivals.some(({ kind, walEnd = 0n }) => kind === 'candidate' && walEnd > 0n);
   // A promotion needs the replay anyway. An early claim would keep out a member that is ready sooner, or has more.
   if (!isReady && own.quiet < HEARING_LIMIT) return rivals.filter(({ walEnd }) => walEnd !== 0n);
-  const yields = rivals.some(({ kind, walEnd = 0n }) => kind === 'candidate' && walEnd > end);
-  const fetchLimit = HEARING_LIMIT + (yields ? YIELDING_LIMIT : 0);
   return rivals.filter(({ kind, walEnd, quiet }) => {
     if (walEnd === undefined)
       return kind === 'candidate' ? quiet < HEARING_LIMIT : !isWitnessed && quiet < OFFER_LIMIT;
-    if (kind === 'donor') return walEnd > end && standstill < fetchLimit;
+    if (kind === 'donor') return walEnd > end && standstill < HEARING_LIMIT;
     return walEnd > (isReady ? end : 0n) && standstill < YIELDING_LIMIT;
   });
 }

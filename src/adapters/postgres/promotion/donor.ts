@@ -24,9 +24,8 @@ export async function requireSameWal(
 ): Promise<void> {
   const { member, dataDirectory, binDir, local } = options;
   const { segmentSize } = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
-  const length = Number(position % BigInt(segmentSize));
-  if (length === 0) return;
-  const file = join('pg_wal', walFileName(timeline, position, BigInt(segmentSize)));
+  const length = Number((position - 1n) % BigInt(segmentSize)) + 1;
+  const file = join('pg_wal', walFileName(timeline, position - 1n, BigInt(segmentSize)));
   const { digest } = await askMember(options, donor, z.object({ digest: z.string().nullable() }), signal, {
     digest: `encode(sha256(pg_read_binary_file('${file}', 0, ${length}, true)), 'hex')`,
   });

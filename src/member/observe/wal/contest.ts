@@ -7,7 +7,7 @@ import { monotonic } from '../../../util/time/clock.js';
 import { awaitedRivals, donorAmong, HEARING_LIMIT, type Contender, type Rival } from '../../decide/rivals.js';
 import type { SharedState } from '../../shared.js';
 import { UNKNOWN, type LocalView } from '../local-view.js';
-import { OwnEnd, type OwnEndOptions, type WalFigures, type WalHolder } from './own-end.js';
+import { longestWal, OwnEnd, type OwnEndOptions, type WalFigures, type WalHolder } from './own-end.js';
 
 export interface WalContestOptions extends OwnEndOptions {
   readonly shared: Pick<SharedState, 'report' | 'failedClaims' | 'hearsEtcd' | 'coordination'>;
@@ -47,16 +47,17 @@ export class WalContest {
   readonly #options: WalContestOptions;
   readonly #own: OwnEnd;
   readonly #heard = new Map<string, Heard>();
-  readonly #passedOver = new Set<string>();
+  /** For each such donor, up to where its WAL was compared. */
+  readonly #passedOver = new Map<string, bigint>();
 
   constructor(options: WalContestOptions) {
     this.#options = options;
     this.#own = new OwnEnd(options);
   }
 
-  /** Call this if a donor's WAL does not continue this member's. It holds until there is a primary again. */
-  passOver(donor: string): void {
-    this.#passedOver.add(donor);
+  /** Call this if a donor's WAL does not continue this member's. */
+  passOver({ name, after }: NonNullable<LocalView['donor']>): void {
+    this.#passedOver.set(name, after.position);
   }
 
   look(record: Entitlement | undefined, entry: ContestEntry, signal: AbortSignal): ContestStanding {
@@ -90,6 +91,9 @@ export class WalContest {
     const { entitled, timeline, adopted } = record;
     // `pgcm adopt` gives up the commits of the others. After a failed promotion, the data may have left the timeline.
     const mayFetch = adopted !== timeline && shared.failedClaims(member) === 0;
+    // A donor checks only the WAL that follows that of the best candidate.
+    const others = [...entitled.keys()].filter((name) => name !== member);
+    const isOutdone = own.walEnd !== undefined && longestWal(shared, others) > own.walEnd;
     const listed = (shared.coordination?.members ?? []).map(({ name }) => name);
     return [...new Set([...entitled.keys(), ...listed])].flatMap((name): readonly Rival[] => {
       if (name === member || shared.failedClaims(name) >= MOST_FAILED_CLAIMS) return [];
@@ -100,7 +104,9 @@ export class WalContest {
         const quiet = this.#quiet(name, [timeline, walEnd, runs], report?.progress);
         return [{ name, kind: 'candidate', walEnd, quiet }];
       }
-      if (!mayFetch || this.#passedOver.has(name)) return [];
+      // The difference may have been this member's own damage, before which its replay has ended since.
+      const isPassedOver = own.walEnd !== undefined && this.#passedOver.get(name) === own.walEnd;
+      if (!mayFetch || isOutdone || isPassedOver) return [];
       if (walOffer === undefined && !this.#willOffer(report)) return [];
       // A donor reads its files only when the figure of a candidate calls for it.
       const news = [timeline, walOffer, own.walEnd];

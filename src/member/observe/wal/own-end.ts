@@ -39,6 +39,13 @@ export type WalFigures = Pick<MemberReport, 'walEnd' | 'walOffer' | 'progress'>;
 /** Well below the time for which the others wait for a member that says nothing new. */
 const PROGRESS_INTERVAL: Milliseconds = 3_000;
 
+/** The greatest `walEnd` that these members report, or 0. */
+export function longestWal(shared: OwnEndOptions['shared'], members: readonly string[]): bigint {
+  return members
+    .map((name) => shared.report(name)?.walEnd ?? 0n)
+    .reduce((most, end) => (end > most ? end : most), 0n);
+}
+
 /** Finds this member's last complete record while there is no primary. It reads the files, and waits for no replay. */
 export class OwnEnd {
   readonly #options: OwnEndOptions;
@@ -87,9 +94,7 @@ export class OwnEnd {
 
   #offer(record: Entitlement, { replay, mayOffer }: WalHolder, signal: AbortSignal): bigint | undefined {
     const { shared, wal } = this.#options;
-    const best = [...record.entitled.keys()]
-      .map((name) => shared.report(name)?.walEnd ?? 0n)
-      .reduce((most, end) => (end > most ? end : most), 0n);
+    const best = longestWal(shared, [...record.entitled.keys()]);
     // In an ordinary failover, nobody compares. Reading and reporting would only compete with the promotion.
     if (best === 0n && this.#offeredFrom === undefined) return undefined;
     if (replay === undefined || !mayOffer) return 0n;
@@ -98,7 +103,10 @@ export class OwnEnd {
     if (hasReadAll && position === undefined) return 0n;
     // Nobody fetches from a member that is behind, so its WAL needs no check until a candidate lowers its figure.
     if (hasReadAll && best >= (position ?? 0n)) return position;
-    if (this.#offeredFrom === undefined || (best > 0n && best < this.#offeredFrom)) this.#offeredFrom = best;
+    this.#offeredFrom ??= best;
+    // What has stopped the last reading may lie before the end of a better candidate.
+    const isOvertaken = best > (this.#read?.end ?? best);
+    if (best > 0n && (best < this.#offeredFrom || isOvertaken)) this.#offeredFrom = best;
     const after = { timeline: record.timeline, position: this.#offeredFrom };
     return this.#readOnce(['offer', run, after.timeline, after.position], signal, (on, onProgress) =>
       wal.offer(after, position, on, onProgress).catch(() => 0n),

@@ -6,7 +6,11 @@ import { after, before, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from 'pg';
 import { System } from '../../src/setup/system.js';
-import { clearUserTimeout, raiseFileLimit } from '../../src/setup/update/running-bouncer.js';
+import {
+  clearUserTimeout,
+  protectFromOomKiller,
+  raiseFileLimit,
+} from '../../src/setup/update/running-bouncer.js';
 import { eventually } from '../support/eventually.js';
 import { startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
@@ -35,6 +39,19 @@ describe('what pgcm update-setup changes in a running PgBouncer', () => {
     const clients = await Promise.all(Array.from({ length: 64 }, () => bouncer.connect('app')));
     await Promise.all(clients.map((client) => client.end()));
     assert.doesNotMatch(bouncer.log(), /Too many open files/);
+  });
+
+  it('it gets the OOMScoreAdjust of its unit, unless it is better protected already', async () => {
+    const file = `/proc/${pid}/oom_score_adj`;
+    // A container may forbid negative values.
+    execFileSync('choom', [`--pid=${pid}`, '--adjust=1000']);
+    for (const ofUnit of ['998', '999']) {
+      const withUnit = new System(new AbortController().signal);
+      withUnit.run = (program, ...rest) =>
+        program === 'systemctl' ? Promise.resolve(ofUnit) : system.run(program, ...rest);
+      await protectFromOomKiller(withUnit, 'pgbouncer', pid);
+      assert.equal(readFileSync(file, 'utf8'), '998\n');
+    }
   });
 
   /** Asks for more than the socket buffers hold, and begins to read only after `until`. */

@@ -59,6 +59,13 @@ export async function raiseFileLimit(system: System, pid: number): Promise<void>
   await system.run('prlimit', [`--pid=${pid}`, `--nofile=${wanted}:`], { as: user });
 }
 
+/** Gives a running PgBouncer the OOMScoreAdjust of its unit, in which a drop-in of the site wins. Never raises it. */
+export async function protectFromOomKiller(system: System, unit: string, pid: number): Promise<void> {
+  const wanted = Number(await property(system, unit, 'OOMScoreAdjust'));
+  const present = Number(await system.read(`/proc/${pid}/oom_score_adj`));
+  if (wanted < present) await system.run('choom', [`--pid=${pid}`, `--adjust=${wanted}`]);
+}
+
 /** Copies each socket of a process with pidfd_open (434) and pidfd_getfd (438), which Node.js cannot call. */
 const CLEAR_USER_TIMEOUT = `
   my $pid = shift;

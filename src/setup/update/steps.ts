@@ -11,7 +11,13 @@ import { places } from '../places.js';
 import { insist, type Step } from '../steps.js';
 import type { System } from '../system.js';
 import type { FileUpdate, UpdatePlan } from './plan.js';
-import { clearUserTimeout, mainPid, pooledConsole, raiseFileLimit } from './running-bouncer.js';
+import {
+  clearUserTimeout,
+  mainPid,
+  pooledConsole,
+  protectFromOomKiller,
+  raiseFileLimit,
+} from './running-bouncer.js';
 import { replaceSiteFile } from './site-file.js';
 import { parseTemplate } from './template-entries.js';
 
@@ -43,6 +49,19 @@ export async function updateSteps(given: Update): Promise<readonly Step[]> {
       if (pid !== undefined) await raiseFileLimit(system, pid);
     },
   };
+  const protect: Step = {
+    what: 'protect PgBouncer from the OOM killer, without a restart',
+    run: async () => {
+      const pid = await mainPid(system, pooledEndpoint.unit);
+      if (pid === undefined) return;
+      await protectFromOomKiller(system, pooledEndpoint.unit, pid).catch((error: unknown) => {
+        if (!hasCode(error, 'unavailable')) throw error;
+        note(
+          `PgBouncer on ${hostname()} gets its protection from the OOM killer at its next start, unless a container forbids that (${describeError(error)})`,
+        );
+      });
+    },
+  };
   const write = ({ file, text }: FileUpdate): Step => ({
     what: `update ${file.path}, and keep a copy`,
     run: async () => note(`The old ${file.path} is in ${await replaceSiteFile(system, file, text)}`),
@@ -57,6 +76,7 @@ export async function updateSteps(given: Update): Promise<readonly Step[]> {
   return [
     ...(plan.host === 'app' ? [certificate] : [guardStep(system, note)]),
     limit,
+    protect,
     ...files.map(write),
     ...(files.length > 0 || (await isProxyBehind(given)) ? [restart] : []),
     ...plan.endpoints.map((endpoint) => ({

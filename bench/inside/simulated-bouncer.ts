@@ -1,4 +1,5 @@
 import { ftruncateSync, openSync, readFileSync, readSync, writeSync } from 'node:fs';
+import { OverrideTable, type SettingValues } from '../../src/adapters/pgbouncer/override-table.js';
 import type { Bouncer, BouncerDatabase } from '../../src/domain/routing/bouncer.js';
 
 /**
@@ -19,6 +20,7 @@ const loginRetryOfFile = '15';
  * simulated PgBouncers and their proxies share one process.
  */
 export class SimulatedBouncer implements Bouncer {
+  readonly overrides: OverrideTable = new OverrideTable(this);
   #databases: readonly BouncerDatabase[] = [];
   #loginRetry = loginRetryOfFile;
   #isPaused = false;
@@ -60,6 +62,10 @@ export class SimulatedBouncer implements Bouncer {
     this.#databases = databasesIn(readFileSync(this.files.config, 'utf8'));
     this.#loginRetry = loginRetryOfFile;
     return Promise.resolve();
+  }
+
+  settings(): Promise<SettingValues> {
+    return Promise.resolve(new Map([['server_login_retry', this.#loginRetry]]));
   }
 
   setting(name: string): Promise<string> {

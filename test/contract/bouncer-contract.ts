@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
+import type { SettingsConsole } from '../../src/adapters/pgbouncer/override-table.js';
 import { LOGIN_RETRY_WHILE_PAUSED, type Bouncer } from '../../src/domain/routing/bouncer.js';
 import { hasCode } from '../../src/domain/errors.js';
 import { eventually } from '../support/eventually.js';
 
 /** A PgBouncer, or its fake, with one database `app`. Tests use these methods to change its state. */
 export interface BouncerBench {
-  readonly bouncer: Bouncer;
+  readonly bouncer: Bouncer & SettingsConsole;
   /** Changes the host of `app` in the config file of PgBouncer, without a RELOAD. */
   editFile(host: string): void | Promise<void>;
   /** Makes the config file of PgBouncer invalid. */
@@ -28,7 +29,7 @@ const soon = (): AbortSignal => AbortSignal.timeout(20_000);
 export function bouncerContract(name: string, open: (host: string) => Promise<BouncerBench>): void {
   describe(`${name} as a Bouncer`, () => {
     let bench: BouncerBench;
-    let bouncer: Bouncer;
+    let bouncer: BouncerBench['bouncer'];
 
     let alive: NodeJS.Timeout;
 

@@ -80,7 +80,7 @@ describe("the limit for all pools, with the values of pgcm's template", () => {
     it(`a client outlasts a lock that blocks logins, also if its pool has tried to grow (${version} PgBouncer)`, async (t) => {
       let isLocked = false;
       const server = await start(t, version, () => isLocked);
-      const lifetime = async () => (await server.bouncer.poolReader.read(t.signal)).settings.server_lifetime;
+      const lifetime = async () => Number(await server.bouncer.setting('server_lifetime', t.signal));
       await server.console('SET server_connect_timeout = 1');
       await as(server, ['t0', 'app'], async (client) => {
         await admin.query('BEGIN; LOCK pg_database');

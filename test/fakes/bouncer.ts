@@ -1,3 +1,4 @@
+import { OverrideTable, type SettingValues } from '../../src/adapters/pgbouncer/override-table.js';
 import type { Bouncer, BouncerDatabase, BouncerPool, PauseScope } from '../../src/domain/routing/bouncer.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { abortError } from '../../src/util/time/deadline.js';
@@ -10,6 +11,7 @@ import { abortError } from '../../src/util/time/deadline.js';
  */
 export class FakeBouncer implements Bouncer {
   readonly name: string;
+  readonly overrides: OverrideTable = new OverrideTable(this);
   /** All commands that this PgBouncer has accepted, in order. */
   readonly commands: string[] = [];
   /** True after a plain PAUSE (without a database name), which pauses all databases. */
@@ -122,9 +124,19 @@ export class FakeBouncer implements Bouncer {
     return outcome;
   }
 
-  async reload(signal: AbortSignal): Promise<void> {
+  reload(signal: AbortSignal): Promise<void> {
+    return this.overrides.reload(() => this.reloadByHand(signal), this.paused, signal);
+  }
+
+  /** A RELOAD that `overrides` is not told about. */
+  async reloadByHand(signal: AbortSignal): Promise<void> {
     await this.#reach('RELOAD', signal);
     this.#read();
+  }
+
+  async settings(signal: AbortSignal): Promise<SettingValues> {
+    await this.#reach('SHOW CONFIG', signal);
+    return new Map(this.#settings);
   }
 
   async setting(name: string, signal: AbortSignal): Promise<string> {

@@ -127,7 +127,7 @@ describe('query_wait_timeout after hold-timeout', () => {
     it(`returns to the value that a RELOAD brought ${delay} ms earlier`, async () => {
       await lowered();
       bouncer.fileSettings.set('query_wait_timeout', '45');
-      await bouncer.reload(never);
+      await bouncer.reloadByHand(never);
       await sleep(delay, never);
       hold.set({ kind: 'none' });
       assert.equal(await limitAfter(1), 45);

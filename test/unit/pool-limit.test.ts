@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { OverrideTable } from '../../src/adapters/pgbouncer/override-table.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import {
   mostConnections,
@@ -71,7 +72,7 @@ describe('the keeper of the limit', () => {
     losesAnswers: boolean;
     isPaused: boolean;
     areLoginsSlow?: boolean;
-    onRead?: (() => void) | undefined;
+    onRead?: (overrides: OverrideTable, signal: AbortSignal) => Promise<void>;
   }
 
   async function keeping(work: (state: State) => Promise<unknown>): Promise<State> {
@@ -80,10 +81,18 @@ describe('the keeper of the limit', () => {
       state.settings = { ...state.settings, [name]: Number(value) };
       return state.losesAnswers ? Promise.reject(new PgcmError('timed-out', 'SET')) : Promise.resolve();
     };
+    const overrides = new OverrideTable({
+      name: 'fake',
+      set,
+      settings: () =>
+        Promise.resolve(
+          new Map(Object.entries(state.settings).map(([name, value]) => [name, String(value)])),
+        ),
+    });
     const keeper = new PoolKeeper({
       bouncer: {
         name: 'fake',
-        set,
+        overrides,
         pools: () =>
           Promise.resolve(
             state.pools.map(({ active, idle, waiting }) => ({
@@ -94,9 +103,12 @@ describe('the keeper of the limit', () => {
           ),
       },
       reader: {
-        read() {
-          state.onRead?.();
-          return Promise.resolve(state);
+        async read(signal) {
+          await state.onRead?.(overrides, signal);
+          const values = [...(await overrides.read(signal)).usual].map(
+            ([name, value]) => [name, Number(value)] as const,
+          );
+          return { usual: { ...usual, ...Object.fromEntries(values) }, pools: state.pools };
         },
       },
       isPaused: () => state.isPaused,
@@ -134,11 +146,18 @@ describe('the keeper of the limit', () => {
   it("does not take the pool size of a pause for the site's own", async () => {
     const { settings } = await keeping(async (state) => {
       await hasSize(state, 13);
-      state.onRead = () => {
-        state.isPaused = true;
-        state.settings = { ...state.settings, default_pool_size: 1 };
-      };
-      await eventually(() => state.isPaused);
+      const overrides = await new Promise<OverrideTable>((resolve) => {
+        state.onRead = async (table, signal) => {
+          state.isPaused = true;
+          await table.declare('pool-growth', { default_pool_size: '1' }, signal);
+          resolve(table);
+        };
+      });
+      const { signal } = new AbortController();
+      await sleep(200, signal);
+      assert.equal(state.settings.default_pool_size, 1);
+      await overrides.withdraw('pool-growth', signal);
+      assert.equal(state.settings.default_pool_size, 13);
     });
     assert.deepEqual(settings, usual);
   });

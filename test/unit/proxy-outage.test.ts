@@ -14,7 +14,7 @@ it("PgBouncer's limits for a wait are lifted during an upgrade, also after a REL
   const [bouncer, stop, { signal }] = [new FakeBouncer(), new AbortController(), new AbortController()];
   bouncer.fileSettings.set('client_login_timeout', '60');
   bouncer.file = () => [];
-  await bouncer.reload(signal);
+  await bouncer.reloadByHand(signal);
   const limits = async (): Promise<string> =>
     `${await bouncer.setting('query_wait_timeout', signal)} ${await bouncer.setting('client_login_timeout', signal)}`;
   const outage = new Outage(() => [bouncer], new FakeLog());
@@ -23,7 +23,7 @@ it("PgBouncer's limits for a wait are lifted during an upgrade, also after a REL
   outage.isOn.set(true);
   await eventually(async () => (await limits()) === '0 0');
   bouncer.fileSettings.set('query_wait_timeout', '30');
-  await bouncer.reload(signal);
+  await bouncer.reloadByHand(signal);
   await eventually(async () => (await limits()) === '0 0');
   stop.abort();
   await running;
@@ -68,7 +68,7 @@ describe("PgBouncer's limit for a wait", () => {
     await sleep(5_000, never);
     outage.isOn.set(false);
     assert.deepEqual([await limitAfter(4_900), await limitAfter(200)], ['0', '120']);
-    await outage.afterReload(bouncer, never);
+    await bouncer.reload(never);
     assert.equal(await limitAfter(1), '120');
     assert.equal(bouncer.commands.filter((command) => command.startsWith('SET')).length, 4);
   });
@@ -95,16 +95,17 @@ describe("PgBouncer's limit for a wait", () => {
       outage.isOn.set(isOn);
     }
     assert.equal(await limitAfter(1), '0');
-    await bouncer.reload(never);
+    await bouncer.reloadByHand(never);
     assert.equal(await limitAfter(600), '0');
   });
 
   it("is lifted again at once after the proxy's own RELOAD", async () => {
     await sleep(600, never);
+    bouncer.paused = true;
     await bouncer.reload(never);
-    await outage.afterReload(bouncer, never);
-    assert.deepEqual(bouncer.commands.slice(-3), [
+    assert.deepEqual(bouncer.commands.slice(-4), [
       'RELOAD',
+      'SHOW CONFIG',
       "SET query_wait_timeout='0'",
       "SET client_login_timeout='0'",
     ]);

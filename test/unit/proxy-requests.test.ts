@@ -654,7 +654,7 @@ describe('a proxy during a switchover', () => {
         max_user_connections: 40,
       };
       for (const one of [bouncer, second]) {
-        const read = look(one.name, { settings: limits, pools: [] });
+        const read = look(one.name, { usual: limits, pools: [] });
         Object.assign(one, { poolReader: { read } });
         // At the limit, each look reads the settings.
         one.waiting = [

@@ -24,7 +24,7 @@ import type { ClientWay } from '../../domain/checks/rehearsal.js';
 import { waysTo } from './client-ways.js';
 import { ConfigLoader } from './loading/config-loader.js';
 import { LoginGate } from './pausing/login-gate.js';
-import { PoolGrowth } from './pausing/pool-growth.js';
+import { OverrideTable, type SettingValues } from './override-table.js';
 import { PgBouncerPools } from './pool-reader.js';
 
 /** The answer to RESUME if nothing is paused. */
@@ -37,6 +37,11 @@ const NO_DATABASE = 'no such database';
 const DRAIN_CHECK_INTERVAL = 5;
 const LOGIN_CHECK_INTERVAL = 2;
 const LOGIN_WAIT = 250;
+
+/** With this default_pool_size, a pool that has a server connection opens no other. */
+const NO_GROWTH = '1';
+
+const never = new AbortController().signal;
 
 const isLogin = (server: ConsoleRow): boolean => server['state'] === 'new';
 
@@ -64,10 +69,12 @@ export class PgBouncer implements Bouncer {
   readonly connections: PgBouncerConnections;
   readonly poolReader: PgBouncerPools;
   readonly loader: ConfigLoader;
+  readonly overrides: OverrideTable = new OverrideTable(this);
   readonly #options: ConsoleOptions;
   readonly #console: ConsoleClient;
   readonly #gate: LoginGate | undefined;
-  readonly #growth: PoolGrowth;
+  #hasResumed = false;
+  #hasDroppedLeftovers = false;
   /** The databases that were paused most recently. They are resumed first, because their clients are waiting. */
   #paused: PauseScope = [];
   /** Resolves when no RESUME is on its way. Each PAUSE waits for that, because a late RESUME would end it. */
@@ -77,11 +84,10 @@ export class PgBouncer implements Bouncer {
     this.#options = options;
     this.#console = new ConsoleClient(options);
     this.#gate = options.delaysPackets === false ? undefined : new LoginGate(this.#console, options);
-    this.#growth = new PoolGrowth(this.#console);
-    this.loader = new ConfigLoader(this.#console);
+    this.loader = new ConfigLoader(this.#console, (signal) => this.#sendReload(signal));
     this.name = socketPath(options);
     this.connections = new PgBouncerConnections(this.#console, options.database, options.timeout);
-    this.poolReader = new PgBouncerPools(this.#console, options.database);
+    this.poolReader = new PgBouncerPools(this.#console, this.overrides, options.database);
   }
 
   async databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]> {
@@ -106,8 +112,8 @@ export class PgBouncer implements Bouncer {
     const sent = new Set<string>();
     const onSent = (command: string): void => {
       sent.add(command);
-      // `restore` reads the size first, so its SET arrives after the PAUSE. If it fails, `resume` tries again.
-      if (sent.size === commands.length) this.#growth.restore().catch(() => undefined);
+      // The table reads the size first, so its SET arrives after the PAUSE. If it fails, `resume` tries again.
+      if (sent.size === commands.length) this.overrides.withdraw('pool-growth', never).catch(() => undefined);
     };
     let isAnswered = false;
     try {
@@ -126,7 +132,10 @@ export class PgBouncer implements Bouncer {
   }
 
   async untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    await this.#briefly(() => this.#growth.stop(), signal);
+    await this.#briefly(
+      () => this.overrides.declare('pool-growth', { default_pool_size: NO_GROWTH }, never),
+      signal,
+    );
     await this.#untilNone((server) => this.#isIn(scope, server) && isLogin(server), signal);
   }
 
@@ -222,13 +231,34 @@ export class PgBouncer implements Bouncer {
       if (paused) await lift(`RESUME ${quoted(name)}`);
     }
     this.#paused = [];
-    await this.#growth.restore();
-    await this.#growth.recover(async () => {
-      await this.#untilNone(isLogin, signal);
-      // `loader` could point PgBouncer to a file in which the earlier process had not yet saved the newest route.
-      await this.#console.ask('RELOAD', signal);
-    });
+    await this.overrides.withdraw('pool-growth', never);
+    // A process that died just before its PAUSE has left pools that cannot grow.
+    if (!this.#hasResumed && (await this.overrides.read(signal)).usual.get('default_pool_size') === NO_GROWTH)
+      await this.#dropLeftovers(signal);
+    this.#hasResumed = true;
     return lifted.length > 0 ? 'resumed' : 'was-not-paused';
+  }
+
+  async dropLeftovers(signal: AbortSignal): Promise<void> {
+    if (this.#hasResumed && !this.#hasDroppedLeftovers && !this.overrides.hasReloaded)
+      await this.#dropLeftovers(signal);
+  }
+
+  async #dropLeftovers(signal: AbortSignal): Promise<void> {
+    await this.#untilNone(isLogin, signal);
+    try {
+      // `loader` could point PgBouncer to a file in which the earlier process had not yet saved the newest route.
+      await this.#sendReload(signal);
+    } catch (error) {
+      // PgBouncer logs why it refuses its file. The RELOAD after the correction of the file restores the settings.
+      if (!hasCode(error, 'refused')) throw error;
+    }
+    this.#hasDroppedLeftovers = true;
+  }
+
+  #sendReload(signal: AbortSignal): Promise<void> {
+    const isPaused = this.#paused === 'all' || this.#paused.length > 0;
+    return this.overrides.reload(() => this.#console.ask('RELOAD', signal), isPaused, signal);
   }
 
   /** Sends a RESUME command. Returns false if there was nothing to resume. */
@@ -250,10 +280,17 @@ export class PgBouncer implements Bouncer {
     await this.loader.reload(() => this.#untilNone(isShakingHands, signal), signal);
   }
 
+  async settings(signal: AbortSignal): Promise<SettingValues> {
+    const settings = new Map<string, string>();
+    for (const row of await this.#console.ask('SHOW CONFIG', signal)) {
+      const value = this.#text(row, 'value');
+      if (value !== undefined) settings.set(String(row['key']), value);
+    }
+    return settings;
+  }
+
   async setting(name: string, signal: AbortSignal): Promise<string> {
-    const rows = await this.#console.ask('SHOW CONFIG', signal);
-    const row = rows.find((candidate) => candidate['key'] === name);
-    const value = row === undefined ? undefined : this.#text(row, 'value');
+    const value = (await this.settings(signal)).get(name);
     if (value === undefined) throw this.#invalid(`the answer to SHOW CONFIG does not contain ${name}`);
     return value;
   }
@@ -269,9 +306,10 @@ export class PgBouncer implements Bouncer {
     };
   }
 
+  /** For `overrides`. PgBouncer shows a long time as 1e+06, and accepts that form. */
   async set(name: string, value: string, signal: AbortSignal): Promise<void> {
     // Guard against injection: allow only the characters that pgcm needs in setting names and values.
-    if (!/^[a-z_]+$/.test(name) || !/^[\w.:, -]*$/.test(value)) {
+    if (!/^[a-z_]+$/.test(name) || !/^[\w.:, +-]*$/.test(value)) {
       throw new PgcmError('internal', `PgBouncer at ${this.name}: cannot SET ${name} to ${value}`);
     }
     await this.#console.ask(`SET ${name}='${value}'`, signal);
@@ -298,7 +336,7 @@ export class PgBouncer implements Bouncer {
    */
   async #undo(error: unknown): Promise<unknown> {
     try {
-      await this.resume(new AbortController().signal);
+      await this.resume(never);
       return error;
     } catch (failure) {
       return new PgcmError(

@@ -1,13 +1,16 @@
 import type { PoolReader, PoolSettings, PoolUse } from '../../domain/routing/pool-limit.js';
 import type { ConsoleClient } from './console-connection.js';
+import type { OverrideTable } from './override-table.js';
 
 /** Reads the sizes and the use of the pools from PgBouncer's admin console. */
 export class PgBouncerPools implements PoolReader {
   readonly #console: ConsoleClient;
+  readonly #overrides: OverrideTable;
   readonly #adminDatabase: string;
 
-  constructor(console: ConsoleClient, adminDatabase: string) {
+  constructor(console: ConsoleClient, overrides: OverrideTable, adminDatabase: string) {
     this.#console = console;
+    this.#overrides = overrides;
     this.#adminDatabase = adminDatabase;
   }
 
@@ -17,9 +20,9 @@ export class PgBouncerPools implements PoolReader {
   }
 
   async read(signal: AbortSignal): ReturnType<PoolReader['read']> {
-    const config = await this.#console.ask('SHOW CONFIG', signal);
-    const valueOf = (name: string): number => Number(config.find(({ key }) => key === name)?.['value']);
-    const settings: PoolSettings = {
+    const config = await this.#overrides.read(signal);
+    const valueOf = (name: string): number => Number(config.usual.get(name));
+    const usual: PoolSettings = {
       default_pool_size: valueOf('default_pool_size'),
       min_pool_size: valueOf('min_pool_size'),
       server_idle_timeout: valueOf('server_idle_timeout'),
@@ -35,12 +38,12 @@ export class PgBouncerPools implements PoolReader {
       .map((row): PoolUse => {
         const size = sizes.get(row['database']);
         return {
-          ownSize: size === settings.default_pool_size ? undefined : size,
+          ownSize: size === Number(config.present.get('default_pool_size')) ? undefined : size,
           active: Number(row['sv_active']) + Number(row['sv_tested']),
           idle: Number(row['sv_idle']) + Number(row['sv_used']),
           waiting: Number(row['cl_waiting']),
         };
       });
-    return { settings, pools };
+    return { usual, pools };
   }
 }

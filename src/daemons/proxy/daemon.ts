@@ -25,6 +25,7 @@ import { Outage } from '../../proxy/holding/outage.js';
 import { OutputUpdater, type OutputState } from '../../proxy/outputs/output-updater.js';
 import { OverdueClients } from '../../proxy/holding/overdue-clients.js';
 import { PauseRequestHandler } from '../../proxy/holding/pause-request-handler.js';
+import { overrideChore } from '../../proxy/pools/override-chore.js';
 import { PoolKeeper } from '../../proxy/pools/pool-keeper.js';
 import { PooledWatch } from '../../proxy/pools/pooled-watch.js';
 import { Registrar } from '../../proxy/registrar.js';
@@ -174,10 +175,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const topologies = new TopologyFeed(parts.topologies, log);
   const views = new RouteViews(topologies.latest, { ...parts.replicas, detour: () => detours?.detour }, log);
   const outage: Outage = new Outage(() => all, log);
-  const afterReload = async (bouncer: Bouncer, on: AbortSignal): Promise<void> => {
-    await outage.afterReload(bouncer, on);
-    await pauses.afterReload(bouncer, on);
-  };
+  const afterReload = (bouncer: Bouncer, on: AbortSignal): Promise<void> => pauses.afterReload(bouncer, on);
   const proxy: RouteApplier = new RouteApplier({
     routes,
     bouncers,
@@ -407,6 +405,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
         ...paths.values(),
         ...keepers,
         ...keeperOf(parts.endpoints?.readOnly?.bouncer),
+        ...all.map((bouncer) => overrideChore(bouncer, () => pauses.pausing.value)),
       ]),
       ...outputs,
       ...(clients ? [clients] : []),

@@ -1,3 +1,4 @@
+import type { Overrides } from './overrides.js';
 import type { PoolReader } from './pool-limit.js';
 import type { Milliseconds } from '../time.js';
 
@@ -52,6 +53,9 @@ export interface Bouncer {
 
   readonly poolReader?: PoolReader;
 
+  /** The only way to change a setting without the file. */
+  readonly overrides: Overrides;
+
   databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]>;
 
   pools(signal: AbortSignal): Promise<readonly BouncerPool[]>;
@@ -90,6 +94,9 @@ export interface Bouncer {
   /** The value of a setting, from SHOW CONFIG. */
   setting(name: string, signal: AbortSignal): Promise<string>;
 
-  /** Sends SET name='value'. The change lasts until the next RELOAD. */
-  set(name: string, value: string, signal: AbortSignal): Promise<void>;
+  /**
+   * Ends the overrides of an earlier process with a RELOAD, unless this process has sent one. Does nothing before the
+   * first `resume`, because a pause of the earlier process may still need them.
+   */
+  dropLeftovers?(signal: AbortSignal): Promise<void>;
 }

@@ -12,7 +12,7 @@ export const tunedSettings = [
   'server_connect_timeout',
 ] as const;
 
-export type TunedSetting = (typeof tunedSettings)[number];
+type TunedSetting = (typeof tunedSettings)[number];
 
 export type PoolSettings = Readonly<
   Record<TunedSetting | 'max_db_connections' | 'max_user_connections', number>
@@ -30,7 +30,8 @@ export interface PoolUse {
 
 /** The methods throw like those of `Bouncer`. */
 export interface PoolReader {
-  read(signal: AbortSignal): Promise<{ readonly settings: PoolSettings; readonly pools: readonly PoolUse[] }>;
+  /** `usual` has the settings without any override. */
+  read(signal: AbortSignal): Promise<{ readonly usual: PoolSettings; readonly pools: readonly PoolUse[] }>;
 }
 
 /** The limit for all pools together. Infinity unless both of PgBouncer's limits have the same value. */

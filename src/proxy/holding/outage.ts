@@ -8,7 +8,7 @@ import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 
 /** With these settings, PgBouncer disconnects a client that waits. 0 means never. */
-const LIMITS = ['query_wait_timeout', 'client_login_timeout'] as const;
+const NO_LIMITS = { query_wait_timeout: '0', client_login_timeout: '0' };
 
 /** Somebody else's RELOAD brings the old values back. */
 const INTERVAL: Milliseconds = 2_000;
@@ -27,7 +27,6 @@ export class Outage implements Service {
   readonly #bouncers: () => readonly Bouncer[];
   readonly #log: Log;
   readonly #problems = new LogOnce();
-  readonly #usual = new Map<Bouncer, Map<string, string>>();
 
   constructor(bouncers: () => readonly Bouncer[], log: Log) {
     this.#bouncers = bouncers;
@@ -44,40 +43,25 @@ export class Outage implements Service {
   async run(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       // Limits that could not be restored are tried again.
-      if (!this.isOn.value && this.#usual.size === 0) await this.isOn.changed(undefined, signal);
+      if (!this.isOn.value && !this.#isLifted) await this.isOn.changed(undefined, signal);
       // Beside the PAUSE, each command would need a login of its own, and that would delay the pause.
       await sleep(FIRST_DELAY, signal);
       while (this.isOn.value && !(signal as { aborted: boolean }).aborted) {
-        await this.#onAll((bouncer, on) => this.#lift(bouncer, on));
+        await this.#onAll(({ overrides }, on) => overrides.declare('outage', NO_LIMITS, on));
         await this.isOn.changed(INTERVAL, signal);
       }
-      if (this.#usual.size > 0 && !this.isOn.value) await this.isOn.changed(AFTERWARDS, signal);
+      if (this.#isLifted && !this.isOn.value) await this.isOn.changed(AFTERWARDS, signal);
       if (!this.isOn.value) await this.#restore();
     }
     await this.#restore();
   }
 
-  /** PgBouncer checks its limits three times a second, so they are lifted before anything is read. */
-  async afterReload(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
-    for (const name of this.#usual.get(bouncer)?.keys() ?? []) await bouncer.set(name, '0', signal);
+  get #isLifted(): boolean {
+    return this.#bouncers().some(({ overrides }) => overrides.stateOf('outage') !== 'none');
   }
 
-  async #lift(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
-    const usual = this.#usual.get(bouncer) ?? new Map<string, string>();
-    this.#usual.set(bouncer, usual);
-    for (const name of LIMITS) {
-      const value = await bouncer.setting(name, signal);
-      if (Number(value) === 0) continue;
-      usual.set(name, value);
-      await bouncer.set(name, '0', signal);
-    }
-  }
-
-  async #restore(): Promise<void> {
-    await this.#onAll(async (bouncer, signal) => {
-      for (const [name, value] of this.#usual.get(bouncer) ?? []) await bouncer.set(name, value, signal);
-      this.#usual.delete(bouncer);
-    });
+  #restore(): Promise<void> {
+    return this.#onAll(({ overrides }, signal) => overrides.withdraw('outage', signal));
   }
 
   async #onAll(work: (bouncer: Bouncer, signal: AbortSignal) => Promise<void>): Promise<void> {

@@ -21,7 +21,7 @@ export interface OverdueClientsOptions {
   readonly log: Log;
 }
 
-const SETTING = 'query_wait_timeout';
+const OWNER = 'overdue-clients';
 
 const INTERVAL: Milliseconds = 250;
 
@@ -34,14 +34,12 @@ const MARGIN: Milliseconds = 1_000;
 /**
  * Gives waiting clients their error when hold-timeout has expired. After a RESUME, PgBouncer refuses only new
  * statements, and lets the others wait for query_wait_timeout. It has no command that ends only these waits. So this
- * class lowers that setting while clients wait for the lost primary. If the proxy dies, its next start sends RELOAD.
+ * class lowers that setting while clients wait for the lost primary.
  */
 export class OverdueClients implements Service {
   readonly name = 'ending overdue waits';
   readonly #options: OverdueClientsOptions;
   readonly #problems = new LogOnce();
-  /** The values of the setting, in seconds. */
-  readonly #lowered = new Map<Bouncer, { readonly usual: string; readonly low: readonly string[] }>();
 
   constructor(options: OverdueClientsOptions) {
     this.#options = options;
@@ -51,27 +49,27 @@ export class OverdueClients implements Service {
     return this.#options.hold.value.kind === 'over' && !this.#options.pausing.value;
   }
 
+  get #lowered(): readonly Bouncer[] {
+    return this.#options.bouncers.filter(({ overrides }) => overrides.stateOf(OWNER) !== 'none');
+  }
+
   async run(signal: AbortSignal): Promise<void> {
     const { hold, pausing, bouncers } = this.#options;
     while (!signal.aborted) {
       const wasOver = this.#isOver;
-      await this.#onEach(wasOver ? bouncers : [...this.#lowered.keys()], (one) => this.#follow(one, signal));
+      await this.#onEach(wasOver ? bouncers : this.#lowered, (one) => this.#follow(one, signal));
       if (wasOver !== this.#isOver) continue;
-      await anyChanged([hold, pausing], signal, wasOver || this.#lowered.size > 0 ? INTERVAL : undefined);
+      await anyChanged([hold, pausing], signal, wasOver || this.#lowered.length > 0 ? INTERVAL : undefined);
     }
-    await this.#onEach([...this.#lowered.keys()], (one) => this.#restore(one, new AbortController().signal));
+    await this.#onEach(this.#lowered, (one) => one.overrides.withdraw(OWNER, new AbortController().signal));
   }
 
   async #follow(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
     const limit = this.#isOver ? await this.#limitFor(bouncer, signal) : undefined;
-    if (limit === undefined) return this.#restore(bouncer, signal);
-    const present = await bouncer.setting(SETTING, signal);
-    const usual = this.#usual(bouncer, present);
-    const low = (Number(usual) > 0 ? Math.min(limit / 1_000, Number(usual)) : limit / 1_000).toFixed(1);
-    if (!this.#isOver || Number(low) === Number(present)) return;
-    // If the SET gets no answer, either value may be in force.
-    this.#lowered.set(bouncer, { usual, low: [low, present] });
-    await bouncer.set(SETTING, low, signal);
+    if (limit === undefined || !this.#isOver) return bouncer.overrides.withdraw(OWNER, signal);
+    const lower = (usual: string): string =>
+      Number(usual) > 0 && Number(usual) <= limit / 1_000 ? usual : (limit / 1_000).toFixed(1);
+    await bouncer.overrides.declare(OWNER, { query_wait_timeout: lower }, signal);
   }
 
   /** @returns undefined if nobody waits for the lost primary */
@@ -85,20 +83,6 @@ export class OverdueClients implements Service {
     if (!waiting.some(isOverdue)) return undefined;
     const others = waiting.filter(({ database }) => !lost.has(database));
     return Math.max(SHORTEST_LIMIT, ...others.map(({ longestWait }) => longestWait + MARGIN));
-  }
-
-  async #restore(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
-    if (!this.#lowered.has(bouncer)) return;
-    const present = await bouncer.setting(SETTING, signal);
-    const usual = this.#usual(bouncer, present);
-    if (usual !== present) await bouncer.set(SETTING, usual, signal);
-    this.#lowered.delete(bouncer);
-  }
-
-  /** A value that this class has not set comes from a RELOAD, and is the usual one. */
-  #usual(bouncer: Bouncer, present: string): string {
-    const lowered = this.#lowered.get(bouncer);
-    return lowered?.low.some((low) => Number(low) === Number(present)) === true ? lowered.usual : present;
   }
 
   async #onEach(bouncers: readonly Bouncer[], work: (bouncer: Bouncer) => Promise<void>): Promise<void> {

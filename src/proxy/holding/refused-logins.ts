@@ -14,7 +14,7 @@ const NEXT_CHECK: Milliseconds = 500;
  * login brings new keys. PgBouncer 1.24 disconnects such clients itself, but 1.18 lets them wait for query_wait_timeout.
  *
  * PgBouncer 1.18 cannot disconnect a single client. So this function lowers query_wait_timeout for a moment, and does
- * nothing if that could hit the clients of another pool. If the proxy dies meanwhile, its next start sends RELOAD.
+ * nothing if that could hit the clients of another pool.
  * @returns the roles whose clients were disconnected
  */
 export async function endRefusedWaits(
@@ -30,12 +30,14 @@ export async function endRefusedWaits(
   if (refused.length === 0 || (await waitsAtLimit(bouncer, refused, all, signal))) return [];
   const limit = Math.min(...refused.map(({ longestWait }) => longestWait));
   if (pools.some((pool) => !isRefused(pool) && pool.longestWait + 2 * NEXT_CHECK >= limit)) return [];
-  const usual = await bouncer.setting('query_wait_timeout', signal);
+  const { overrides } = bouncer;
+  // That owner would win, so nobody would be disconnected.
+  if (overrides.stateOf('outage') === 'declared') return [];
   try {
-    await bouncer.set('query_wait_timeout', (limit / 1_000).toFixed(3), signal);
+    await overrides.declare('refused-logins', { query_wait_timeout: (limit / 1_000).toFixed(3) }, signal);
     await sleep(NEXT_CHECK, signal);
   } finally {
-    await bouncer.set('query_wait_timeout', usual, new AbortController().signal);
+    await overrides.withdraw('refused-logins', new AbortController().signal);
   }
   return [...new Set(refused.map(({ user }) => user))];
 }

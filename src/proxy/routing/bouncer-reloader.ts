@@ -20,9 +20,7 @@ export interface WrittenRoute {
   readonly mayLeadNowhere?: boolean;
 }
 
-/**
- * RELOAD undoes all SET commands from the admin console. This hook reapplies them after each successful RELOAD.
- */
+/** Runs once PgBouncer uses the addresses that a RELOAD has brought. */
 export type AfterReload = (bouncer: Bouncer, signal: AbortSignal) => Promise<void>;
 
 export class BouncerReloader {

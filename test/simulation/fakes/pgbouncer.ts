@@ -1,4 +1,5 @@
 // The fake PgBouncer of the unit tests, as a process on a simulated host.
+import { OverrideTable, type SettingsConsole } from '../../../src/adapters/pgbouncer/override-table.js';
 import type { Bouncer } from '../../../src/domain/routing/bouncer.js';
 import { FakeBouncer } from '../../fakes/bouncer.js';
 import { FakeConfig } from '../../fakes/bouncer-config.js';
@@ -40,21 +41,27 @@ export class Pooler {
 }
 
 /** The admin console of the PgBouncer on this host. */
-export function bouncerConsole(world: World, { address }: Host, timeout: number): Bouncer {
+export function bouncerConsole(world: World, { address }: Host, timeout: number): Bouncer & SettingsConsole {
   const ask = <T>(
     signal: AbortSignal,
-    work: (bouncer: Bouncer, on: AbortSignal) => Promise<T>,
+    work: (bouncer: FakeBouncer, on: AbortSignal) => Promise<T>,
     limit = timeout,
-  ): Promise<T> => call(new Wire<Bouncer>(world, address, BOUNCER_PORT), work, limit, signal);
-  return {
+  ): Promise<T> => call(new Wire<FakeBouncer>(world, address, BOUNCER_PORT), work, limit, signal);
+  const console: SettingsConsole = {
     name: `${address}:${BOUNCER_PORT}`,
+    settings: (signal) => ask(signal, (bouncer, on) => bouncer.settings(on)),
+    set: (name, value, signal) => ask(signal, (bouncer, on) => bouncer.set(name, value, on)),
+  };
+  return {
+    ...console,
+    overrides: new OverrideTable(console),
     databases: (signal) => ask(signal, (bouncer, on) => bouncer.databases(on)),
     pools: (signal) => ask(signal, (bouncer, on) => bouncer.pools(on)),
     async pause(scope, signal) {
       try {
         // A real PAUSE outlives the connection that has sent it, so the console has to take it back.
         await ask(signal, (bouncer, on) => bouncer.hold(scope, on));
-        await ask(signal, (bouncer, on) => untilIdle(world, bouncer as FakeBouncer, on), Infinity);
+        await ask(signal, (bouncer, on) => untilIdle(world, bouncer, on), Infinity);
       } catch (error) {
         await ask(new AbortController().signal, (bouncer, on) => bouncer.resume(on)).catch(() => undefined);
         throw error;
@@ -62,9 +69,8 @@ export function bouncerConsole(world: World, { address }: Host, timeout: number)
     },
     hold: (scope, signal) => ask(signal, (bouncer, on) => bouncer.hold(scope, on)),
     resume: (signal) => ask(signal, (bouncer, on) => bouncer.resume(on)),
-    reload: (signal) => ask(signal, (bouncer, on) => bouncer.reload(on)),
+    reload: (signal) => ask(signal, (bouncer, on) => bouncer.reloadByHand(on)),
     setting: (name, signal) => ask(signal, (bouncer, on) => bouncer.setting(name, on)),
-    set: (name, value, signal) => ask(signal, (bouncer, on) => bouncer.set(name, value, on)),
   };
 }
 

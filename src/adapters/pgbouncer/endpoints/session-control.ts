@@ -38,7 +38,8 @@ export class PgBouncerSessions implements SessionControl {
     this.#closing = new Set(clients.filter(({ isLinked }) => isLinked).map(({ id }) => id));
     await this.closeOutdated(signal);
     await connections.reconnect(undefined, signal);
-    if (this.#closing.size > 0) await this.#bouncer.set('pool_mode', 'transaction', signal);
+    if (this.#closing.size > 0)
+      await this.#bouncer.overrides.declare('closing-sessions', { pool_mode: 'transaction' }, signal);
   }
 
   async continueClosing(signal: AbortSignal): Promise<boolean> {
@@ -55,13 +56,14 @@ export class PgBouncerSessions implements SessionControl {
       const isLeftover = (await this.#bouncer.setting('pool_mode', signal)) !== 'session';
       const clients = isLeftover ? await this.#bouncer.connections.clients(signal) : [];
       this.#closing = new Set(clients.map(({ id }) => id));
-      if (isLeftover) await this.#bouncer.set('pool_mode', 'session', signal);
-    } else if (this.#closing.size > 0) await this.#bouncer.set('pool_mode', 'session', signal);
+      if (isLeftover)
+        await this.#bouncer.overrides.declare('closing-sessions', { pool_mode: 'session' }, signal);
+    } else await this.#bouncer.overrides.withdraw('closing-sessions', signal);
     await this.continueClosing(signal);
     this.#closing = new Set();
   }
 
   closeOutdated(signal: AbortSignal): Promise<void> {
-    return this.#bouncer.set('server_fast_close', '1', signal);
+    return this.#bouncer.overrides.declare('outdated-sessions', { server_fast_close: '1' }, signal);
   }
 }

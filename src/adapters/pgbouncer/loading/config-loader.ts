@@ -21,11 +21,13 @@ export class ConfigLoader {
   /** Without it, PgBouncer reads the file that it was started with. */
   source: ConfigSource | undefined;
   readonly #console: Pick<ConsoleClient, 'ask'>;
+  readonly #sendReload: (signal: AbortSignal) => Promise<void>;
   /** True once PgBouncer has loaded a copy. In a container, for example, it cannot. */
   #readsCopies = false;
   #queue: Promise<unknown> = Promise.resolve();
 
-  constructor(console: Pick<ConsoleClient, 'ask'>) {
+  constructor(console: Pick<ConsoleClient, 'ask'>, sendReload: (signal: AbortSignal) => Promise<void>) {
+    this.#sendReload = sendReload;
     this.#console = console;
   }
 
@@ -38,7 +40,7 @@ export class ConfigLoader {
     const { source } = this;
     const reload = async (): Promise<void> => {
       await whenReady();
-      await this.#console.ask('RELOAD', signal);
+      await this.#sendReload(signal);
     };
     if (source === undefined) return reload();
     return this.#serially(async () => {

@@ -1,5 +1,5 @@
 import type { Address } from '../../../domain/address.js';
-import type { Bouncer, PauseScope } from '../../../domain/routing/bouncer.js';
+import { LOGIN_RETRY_WHILE_PAUSED, type Bouncer, type PauseScope } from '../../../domain/routing/bouncer.js';
 import { describeError, hasCode } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
@@ -11,7 +11,6 @@ import { LogOnce } from '../../../util/tasks/log-once.js';
 import type { ActivePause } from './active-pauses.js';
 import { ClientWaits } from './client-waits.js';
 import { leadingTo } from './destination.js';
-import { LoginRetry } from './login-retry.js';
 
 export interface PauseLimits {
   /**
@@ -46,7 +45,6 @@ const WAIT_FOR_OTHERS: Milliseconds = 500;
 export class PauseExecutor {
   readonly #options: PauseExecutorOptions;
   readonly #enqueue: (work: () => Promise<void>) => Promise<void>;
-  readonly #loginRetry: LoginRetry;
   readonly #problems = new LogOnce();
   /** PgBouncers that `resumeAll` could not resume. `resumeRemaining` tries again. */
   readonly #unresumed = new Set<Bouncer>();
@@ -58,7 +56,6 @@ export class PauseExecutor {
   constructor(options: PauseExecutorOptions, enqueue: (work: () => Promise<void>) => Promise<void>) {
     this.#options = options;
     this.#enqueue = enqueue;
-    this.#loginRetry = new LoginRetry(options.timeout, options.log);
     this.#waits.end();
   }
 
@@ -231,12 +228,12 @@ export class PauseExecutor {
     await this.#pauseAgain(bouncer, isStrict, signal);
     const pools = await this.#ask(`SHOW POOLS on ${bouncer.name}`, signal, (on) => bouncer.pools(on));
     this.#waits.record(bouncer, pools);
-    if (!this.#loginRetry.isShort(bouncer)) await this.#shorten(bouncer, signal);
+    if (bouncer.overrides.stateOf('login-retry') !== 'declared') await this.#shorten(bouncer, signal);
   }
 
   #shorten(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
     return this.#ask(`shortening server_login_retry on ${bouncer.name}`, signal, (on) =>
-      this.#loginRetry.shorten(bouncer, on),
+      bouncer.overrides.declare('login-retry', { server_login_retry: LOGIN_RETRY_WHILE_PAUSED }, on),
     );
   }
 
@@ -295,7 +292,15 @@ export class PauseExecutor {
   async #restoreLoginRetry(): Promise<void> {
     // A new pause may have begun since the timer was set. Keep server_login_retry short during that pause, so that
     // PgBouncer quickly reaches the next primary.
-    if (!this.#paused) await this.#loginRetry.restore(new AbortController().signal);
+    if (this.#paused) return;
+    const { bouncers, log } = this.#options;
+    const restore = ({ name, overrides }: Bouncer): Promise<void> =>
+      this.#ask(`restoring server_login_retry on ${name}`, new AbortController().signal, (on) =>
+        overrides.withdraw('login-retry', on),
+      ).catch((error: unknown) =>
+        log.warn(events.pgbouncerError, { bouncer: name, error: describeError(error) }),
+      );
+    await Promise.all(bouncers.map(restore));
   }
 
   /** Logs errors instead of throwing them. Use this for work that will be retried. */

@@ -176,14 +176,19 @@ it('closes sessions without a read, and never repeats that', async () => {
   ]);
 });
 
-it("does not restore an earlier process's value if the file has the value of the wish", async () => {
+it('restores the usual value after a RELOAD that could not read its file', async () => {
   const bouncer = new FakeBouncer();
-  bouncer.fileSettings.set('query_wait_timeout', '0');
-  await bouncer.set('query_wait_timeout', '0.5', never);
-  await bouncer.overrides.declare('outage', { query_wait_timeout: '0' }, never);
+  await bouncer.overrides.declare('overdue-clients', { query_wait_timeout: '0.5' }, never);
+  await bouncer.overrides.reload(() => Promise.resolve(), false, never);
+  await bouncer.overrides.withdraw('overdue-clients', never);
+  assert.equal(await bouncer.setting('query_wait_timeout', never), '120');
+});
+
+it('ends no waits right after a RELOAD, which may have brought a new primary', async () => {
+  const bouncer = new FakeBouncer();
+  await bouncer.overrides.declare('overdue-clients', { query_wait_timeout: '0.5' }, never);
   await bouncer.reload(never);
-  await bouncer.overrides.withdraw('outage', never);
-  assert.equal(await bouncer.setting('query_wait_timeout', never), '0');
+  assert.equal(await bouncer.setting('query_wait_timeout', never), '120');
 });
 
 it('the round of the pools completes a failed withdrawal, but not in a pause', async () => {

@@ -84,7 +84,7 @@ export class PgBouncer implements Bouncer {
     this.#options = options;
     this.#console = new ConsoleClient(options);
     this.#gate = options.delaysPackets === false ? undefined : new LoginGate(this.#console, options);
-    this.loader = new ConfigLoader(this.#console, (signal) => this.#sendReload(signal));
+    this.loader = new ConfigLoader(this.#console, (...args) => this.#sendReload(...args));
     this.name = socketPath(options);
     this.connections = new PgBouncerConnections(this.#console, options.database, options.timeout);
     this.poolReader = new PgBouncerPools(this.#console, this.overrides, options.database);
@@ -245,10 +245,9 @@ export class PgBouncer implements Bouncer {
   }
 
   async #dropLeftovers(signal: AbortSignal): Promise<void> {
-    await this.#untilNone(isLogin, signal);
     try {
       // `loader` could point PgBouncer to a file in which the earlier process had not yet saved the newest route.
-      await this.#sendReload(signal);
+      await this.#sendReload(() => this.#untilNone(isLogin, signal), signal);
     } catch (error) {
       // PgBouncer logs why it refuses its file. The RELOAD after the correction of the file restores the settings.
       if (!hasCode(error, 'refused')) throw error;
@@ -256,9 +255,10 @@ export class PgBouncer implements Bouncer {
     this.#hasDroppedLeftovers = true;
   }
 
-  #sendReload(signal: AbortSignal): Promise<void> {
+  #sendReload(whenReady: () => Promise<unknown>, signal: AbortSignal): Promise<void> {
     const isPaused = this.#paused === 'all' || this.#paused.length > 0;
-    return this.overrides.reload(() => this.#console.ask('RELOAD', signal), isPaused, signal);
+    const send = (): Promise<unknown> => whenReady().then(() => this.#console.ask('RELOAD', signal));
+    return this.overrides.reload(send, isPaused, signal);
   }
 
   /** Sends a RESUME command. Returns false if there was nothing to resume. */

@@ -30,6 +30,11 @@ const SESSION_OWNERS: readonly OverrideOwner[] = ['closing-sessions', 'outdated-
 
 const LASTING_OWNERS = overrideOwners.filter((owner) => !SESSION_OWNERS.includes(owner));
 
+/** These owners disconnect waiting clients, which the route of a RELOAD may be about to serve. */
+const ENDING_WAITS: readonly OverrideOwner[] = ['overdue-clients', 'refused-logins'];
+
+const AFTER_RELOAD = LASTING_OWNERS.filter((owner) => !ENDING_WAITS.includes(owner));
+
 /** An aborted SET could still arrive after the SET that undoes it. */
 const never = new AbortController().signal;
 
@@ -80,11 +85,9 @@ export class OverrideTable implements Overrides {
   reload(send: () => Promise<unknown>, isPaused: boolean, signal: AbortSignal): Promise<void> {
     return this.#inTurn(async () => {
       await send();
-      // What seemed usual so far may have been left by an earlier process.
-      if (!this.#hasReloaded) this.#changed.clear();
       this.#hasReloaded = true;
       // The RELOAD itself has succeeded, and the next `reconcile` tries again.
-      await this.#apply(isPaused ? ['outage'] : LASTING_OWNERS, signal).catch(() => undefined);
+      await this.#apply(isPaused ? ['outage'] : AFTER_RELOAD, signal).catch(() => undefined);
     }, signal);
   }
 

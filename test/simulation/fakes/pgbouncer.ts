@@ -52,9 +52,10 @@ export function bouncerConsole(world: World, { address }: Host, timeout: number)
     settings: (signal) => ask(signal, (bouncer, on) => bouncer.settings(on)),
     set: (name, value, signal) => ask(signal, (bouncer, on) => bouncer.set(name, value, on)),
   };
+  const overrides = new OverrideTable(console);
   return {
     ...console,
-    overrides: new OverrideTable(console),
+    overrides,
     databases: (signal) => ask(signal, (bouncer, on) => bouncer.databases(on)),
     pools: (signal) => ask(signal, (bouncer, on) => bouncer.pools(on)),
     async pause(scope, signal) {
@@ -69,7 +70,8 @@ export function bouncerConsole(world: World, { address }: Host, timeout: number)
     },
     hold: (scope, signal) => ask(signal, (bouncer, on) => bouncer.hold(scope, on)),
     resume: (signal) => ask(signal, (bouncer, on) => bouncer.resume(on)),
-    reload: (signal) => ask(signal, (bouncer, on) => bouncer.reloadByHand(on)),
+    reload: (signal) =>
+      overrides.reload(() => ask(signal, (bouncer, on) => bouncer.reloadByHand(on)), false, signal),
     setting: (name, signal) => ask(signal, (bouncer, on) => bouncer.setting(name, on)),
   };
 }

@@ -2,6 +2,9 @@ import { dirname } from 'node:path';
 import { hasCode } from '../../../domain/errors.js';
 import type { ConsoleClient } from '../console-connection.js';
 
+/** Sends RELOAD directly after `whenReady` has resolved. */
+type SendReload = (whenReady: () => Promise<unknown>, signal: AbortSignal) => Promise<void>;
+
 /** Where the newest configuration is. */
 export interface ConfigSource {
   readonly path: string;
@@ -21,12 +24,12 @@ export class ConfigLoader {
   /** Without it, PgBouncer reads the file that it was started with. */
   source: ConfigSource | undefined;
   readonly #console: Pick<ConsoleClient, 'ask'>;
-  readonly #sendReload: (signal: AbortSignal) => Promise<void>;
+  readonly #sendReload: SendReload;
   /** True once PgBouncer has loaded a copy. In a container, for example, it cannot. */
   #readsCopies = false;
   #queue: Promise<unknown> = Promise.resolve();
 
-  constructor(console: Pick<ConsoleClient, 'ask'>, sendReload: (signal: AbortSignal) => Promise<void>) {
+  constructor(console: Pick<ConsoleClient, 'ask'>, sendReload: SendReload) {
     this.#sendReload = sendReload;
     this.#console = console;
   }
@@ -38,10 +41,7 @@ export class ConfigLoader {
   /** @param whenReady waits for a moment at which RELOAD does no harm */
   reload(whenReady: () => Promise<unknown>, signal: AbortSignal): Promise<void> {
     const { source } = this;
-    const reload = async (): Promise<void> => {
-      await whenReady();
-      await this.#sendReload(signal);
-    };
+    const reload = (): Promise<void> => this.#sendReload(whenReady, signal);
     if (source === undefined) return reload();
     return this.#serially(async () => {
       if (await this.#loadCopy(source, reload, signal)) return;

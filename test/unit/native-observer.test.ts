@@ -762,6 +762,18 @@ describe('a member whose disk may have lost WAL', () => {
 
     for (const [what, member, reports, expected] of [
       ['with no more WAL', 'pg02', { pg01: { walEnd: 0x180n }, pg03: { walOffer: 0x200n } }, 'lost'],
+      [
+        'that has only answered a worse candidate',
+        'pg02',
+        { pg01: { walEnd: 0x180n }, pg03: { walOffer: 0n, walOfferFrom: 0x180n } },
+        'restarted',
+      ],
+      [
+        'that is behind',
+        'pg02',
+        { pg01: { walEnd: 0x180n }, pg03: { walOffer: 0x150n, walOfferFrom: 0x200n } },
+        'lost',
+      ],
       ['that is gone', 'pg02', { pg01: { walEnd: 0x180n } }, 'lost'],
       ['without data', 'pg02', { pg01: { walEnd: 0x180n }, pg03: { state: 'unfinished' } }, 'lost'],
       [
@@ -839,8 +851,31 @@ describe('a member whose disk may have lost WAL', () => {
 
     it('fetches no WAL that was checked only for a better candidate', async () => {
       const host = await restarted('pg01');
-      hears(host, { pg02: { walEnd: 0x280n }, pg03: { walOffer: 0x300n } });
+      hears(host, { pg02: { walEnd: 0x280n }, pg03: { walOffer: 0x300n, walOfferFrom: 0x280n } });
       assert.equal(await after(host, 91_000), 'lost');
+    });
+
+    it('fetches its WAL after all, if a better candidate fails three times', async () => {
+      const [host, donor] = [await restarted('pg01'), await restarted('pg03')];
+      [donor.role, donor.files.offered] = [at(0x300n), 0x300n];
+      const candidates = { pg01: { walEnd: 0x200n }, pg02: { walEnd: 0x280n } };
+      const decision = async (): Promise<DecisionName> => {
+        hears(donor, candidates);
+        const { walOffer, walOfferFrom } = await after(donor).then(() => donor.look());
+        hears(host, { ...candidates, pg03: { walOffer, walOfferFrom } });
+        return after(host);
+      };
+      assert.equal(await decision(), 'restarted');
+      for (const { shared } of [host, donor]) shared.failedClaims = (name) => (name === 'pg02' ? 3 : 0);
+      assert.equal(await decision(), 'fetch');
+    });
+
+    it('yields to a better candidate for as long as that one waits for the donor', async () => {
+      const host = await restarted('pg01');
+      for (let part = 0; part < 24; part += 1) {
+        hears(host, { pg02: { walEnd: 0x280n }, pg03: { progress: `part ${part}` } });
+        assert.equal(await after(host, 5_000), 'restarted');
+      }
     });
 
     it('that member reads again if a candidate turns up whose WAL reaches beyond the obstacle', async () => {

@@ -69,6 +69,8 @@ export interface MemberReport {
   readonly walEnd?: bigint | undefined;
   /** Set on a member that cannot take over, once another reports `walEnd`: how far it can send WAL of that timeline. */
   readonly walOffer?: bigint | undefined;
+  /** The `walEnd` that this offer answers. Earlier WAL was not checked. Undefined if the member offers nothing to anybody. */
+  readonly walOfferFrom?: bigint | undefined;
   /** Describes the commits that the primary lacks, and for which this member keeps its data. */
   readonly keptCommits?: string | undefined;
   /** Why this member makes no further attempt to copy the primary, and what to do. */

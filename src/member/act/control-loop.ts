@@ -210,7 +210,7 @@ export class ControlLoop implements Service {
     await this.#progress.seeReplay(seen);
     const decision = director === undefined ? decide(view) : director.decide(view);
     const { name, action, why: reason } = this.#data.restrain(decision, seen);
-    const local = LONG_ACTIONS.includes(action) ? { ...seen, walOffer: 0n } : seen;
+    const local = LONG_ACTIONS.includes(action) ? { ...seen, walOffer: 0n, walOfferFrom: undefined } : seen;
     if (view.isConfirmed) this.#gaveUp = name === GIVING_UP;
     const noRoom = local.streams ? undefined : this.#data.noRoom?.message;
     const advice = noRoom ?? local.advice ?? this.#deaths.recent;

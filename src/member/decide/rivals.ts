@@ -29,6 +29,25 @@ const OFFER_LIMIT: Milliseconds = 10_000;
 /** How long a member with more WAL may take to claim the role. It may itself have to wait for a third one. */
 const YIELDING_LIMIT: Milliseconds = 3 * HEARING_LIMIT;
 
+/** After so many failed promotions, a member counts as unable to serve. */
+export const MOST_FAILED_CLAIMS = 3;
+
+/**
+ * What a donor's offer means for this member. The donor may have answered another candidate.
+ * @param from where the donor has begun to check its WAL
+ * @returns undefined if the WAL after this member's end is still unchecked
+ */
+export function offerTo(
+  { walEnd }: Contender,
+  offer: bigint | undefined,
+  from: bigint | undefined,
+): bigint | undefined {
+  if (walEnd === undefined || offer === undefined || from === undefined) return offer;
+  const beginsTooLate = from > walEnd && offer > walEnd;
+  const endsTooEarly = from < walEnd && offer < walEnd;
+  return beginsTooLate || endsTooEarly ? undefined : offer;
+}
+
 /** The members that a restarted member must wait for, before it takes the role. */
 export function awaitedRivals(own: Contender, rivals: readonly Rival[]): readonly Rival[] {
   const { walEnd: end = 0n, isReady, wasPrimary } = own;

@@ -62,6 +62,7 @@ export class Reporter {
       answers: 0,
       ...(local.walEnd !== undefined && { walEnd: local.walEnd }),
       ...(local.walOffer !== undefined && { walOffer: local.walOffer }),
+      ...(local.walOfferFrom !== undefined && { walOfferFrom: local.walOfferFrom }),
       ...(local.keptCommits !== undefined && { keptCommits: local.keptCommits }),
       ...(local.stoppedCopy !== undefined && { stoppedCopy: local.stoppedCopy }),
       ...(local.badPage !== undefined && { badPage: local.badPage }),

@@ -31,6 +31,7 @@ export interface LocalView {
   readonly sortsOtherwise?: string;
   readonly walEnd?: bigint | undefined;
   readonly walOffer?: bigint | undefined;
+  readonly walOfferFrom?: bigint | undefined;
   readonly keptCommits?: string | undefined;
   readonly stoppedCopy?: string | undefined;
   readonly badPage?: string | undefined;

@@ -8,6 +8,10 @@ import type { TimelineSwitch } from '../../../domain/replication/wal-position.js
 import type { Upstream } from '../../../domain/server.js';
 import { readControlFile } from '../data/control-file.js';
 import type { ServerOptions } from '../options.js';
+import { LocalWal } from '../wal/local-wal.js';
+import { RECORD_HEADER } from '../wal/wal-format.js';
+import type { WalSource } from '../wal/wal-pages.js';
+import { readWal } from '../wal/wal-reader.js';
 import { askMember } from '../wal/primary-wal.js';
 import { walFileName } from '../wal/timeline-history.js';
 
@@ -24,7 +28,8 @@ export async function requireSameWal(
 ): Promise<void> {
   const { member, dataDirectory, binDir, local } = options;
   const { segmentSize } = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
-  const length = Number((position - 1n) % BigInt(segmentSize)) + 1;
+  const source = new LocalWal(dataDirectory, segmentSize).source(timeline);
+  const length = await usedBytes(source, position, signal);
   const file = join('pg_wal', walFileName(timeline, position - 1n, BigInt(segmentSize)));
   const { digest } = await askMember(options, donor, z.object({ digest: z.string().nullable() }), signal, {
     digest: `encode(sha256(pg_read_binary_file('${file}', 0, ${length}, true)), 'hex')`,
@@ -36,4 +41,12 @@ export async function requireSameWal(
     'conflict',
     `${member} does not fetch the longer WAL of ${donor.name}, because ${file} is missing there, or differs. It will take over without that WAL. Then see: pgcm status`,
   );
+}
+
+/** How much of the last segment counts. After a switch record, a standby may not have received the padding. */
+async function usedBytes(source: WalSource, end: bigint, signal: AbortSignal): Promise<number> {
+  const size = BigInt(source.segmentSize);
+  if (end % size !== 0n) return Number(end % size);
+  const { lastRecord } = await readWal(source, end - size, { signal, until: end, mayStartInRecord: true });
+  return Number((lastRecord ?? 0n) % size) + RECORD_HEADER;
 }

@@ -4,7 +4,15 @@ import { formatPosition } from '../../../domain/replication/wal-position.js';
 import { formatDuration } from '../../../domain/spans.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
-import { awaitedRivals, donorAmong, HEARING_LIMIT, type Contender, type Rival } from '../../decide/rivals.js';
+import {
+  awaitedRivals,
+  donorAmong,
+  HEARING_LIMIT,
+  MOST_FAILED_CLAIMS,
+  offerTo,
+  type Contender,
+  type Rival,
+} from '../../decide/rivals.js';
 import type { SharedState } from '../../shared.js';
 import { UNKNOWN, type LocalView } from '../local-view.js';
 import { longestWal, OwnEnd, type OwnEndOptions, type WalFigures, type WalHolder } from './own-end.js';
@@ -27,9 +35,6 @@ export interface ContestStanding extends WalFigures {
 
 /** A sound start interrupts its reports of progress only between its steps. A member with more stretches keeps crashing, and beginning again. */
 const MAX_STRETCHES = 5;
-
-/** After so many failed promotions, a member counts as unable to serve. */
-const MOST_FAILED_CLAIMS = 3;
 
 /** In other states, a member has no WAL to offer, or is too busy to say so. */
 const OFFERING_STATES: readonly string[] = [UNKNOWN, 'remains', 'stopped', 'starting', 'standby'];
@@ -91,14 +96,11 @@ export class WalContest {
     const { entitled, timeline, adopted } = record;
     // `pgcm adopt` gives up the commits of the others. After a failed promotion, the data may have left the timeline.
     const mayFetch = adopted !== timeline && shared.failedClaims(member) === 0;
-    // A donor checks only the WAL that follows that of the best candidate.
-    const others = [...entitled.keys()].filter((name) => name !== member);
-    const isOutdone = own.walEnd !== undefined && longestWal(shared, others) > own.walEnd;
     const listed = (shared.coordination?.members ?? []).map(({ name }) => name);
     return [...new Set([...entitled.keys(), ...listed])].flatMap((name): readonly Rival[] => {
       if (name === member || shared.failedClaims(name) >= MOST_FAILED_CLAIMS) return [];
       const report = shared.report(name);
-      const { walEnd, walOffer } = report?.record === timeline ? report : {};
+      const { walEnd, walOffer, walOfferFrom } = report?.record === timeline ? report : {};
       if (entitled.has(name) && walEnd !== 0n) {
         // Whatever has kept PostgreSQL stopped here, such as maintenance, may have done so there too.
         const quiet = this.#quiet(name, [timeline, walEnd, runs], report?.progress);
@@ -106,11 +108,12 @@ export class WalContest {
       }
       // The difference may have been this member's own damage, before which its replay has ended since.
       const isPassedOver = own.walEnd !== undefined && this.#passedOver.get(name) === own.walEnd;
-      if (!mayFetch || isOutdone || isPassedOver) return [];
+      if (!mayFetch || isPassedOver) return [];
       if (walOffer === undefined && !this.#willOffer(report)) return [];
       // A donor reads its files only when the figure of a candidate calls for it.
-      const news = [timeline, walOffer, own.walEnd];
-      return [{ name, kind: 'donor', walEnd: walOffer, quiet: this.#quiet(name, news, report?.progress) }];
+      const news = [timeline, walOffer, own.walEnd, longestWal(shared, record)];
+      const offered = offerTo(own, walOffer, walOfferFrom);
+      return [{ name, kind: 'donor', walEnd: offered, quiet: this.#quiet(name, news, report?.progress) }];
     });
   }
 

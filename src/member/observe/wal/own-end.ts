@@ -6,11 +6,12 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { BackgroundJob } from '../../../util/tasks/background-job.js';
 import { withLinkedSignal } from '../../../util/time/deadline.js';
+import { MOST_FAILED_CLAIMS } from '../../decide/rivals.js';
 import type { SharedState } from '../../shared.js';
 
 export interface OwnEndOptions {
   readonly member: string;
-  readonly shared: Pick<SharedState, 'report'>;
+  readonly shared: Pick<SharedState, 'report' | 'failedClaims'>;
   readonly wal: Pick<MemberWal, 'endOf' | 'reachOf' | 'offer'>;
   readonly onChange: () => void;
 }
@@ -34,14 +35,15 @@ export interface WalHolder {
   readonly mayOffer: boolean;
 }
 
-export type WalFigures = Pick<MemberReport, 'walEnd' | 'walOffer' | 'progress'>;
+export type WalFigures = Pick<MemberReport, 'walEnd' | 'walOffer' | 'walOfferFrom' | 'progress'>;
 
 /** Well below the time for which the others wait for a member that says nothing new. */
 const PROGRESS_INTERVAL: Milliseconds = 3_000;
 
-/** The greatest `walEnd` that these members report, or 0. */
-export function longestWal(shared: OwnEndOptions['shared'], members: readonly string[]): bigint {
-  return members
+/** The greatest `walEnd` of a member that could take the role, or 0. */
+export function longestWal(shared: OwnEndOptions['shared'], { entitled }: Entitlement): bigint {
+  return [...entitled.keys()]
+    .filter((name) => shared.failedClaims(name) < MOST_FAILED_CLAIMS)
     .map((name) => shared.report(name)?.walEnd ?? 0n)
     .reduce((most, end) => (end > most ? end : most), 0n);
 }
@@ -72,10 +74,10 @@ export class OwnEnd {
 
   #figures(record: Entitlement, holder: WalHolder, signal: AbortSignal): WalFigures {
     const { replay, couldServe } = holder;
-    if (!record.entitled.has(this.#options.member)) return { walOffer: this.#offer(record, holder, signal) };
+    if (!record.entitled.has(this.#options.member)) return this.#offer(record, holder, signal);
     if (replay === undefined) return {};
     if (couldServe) return { walEnd: this.#end(record, replay, signal) };
-    return { walEnd: 0n, walOffer: this.#offer(record, holder, signal) };
+    return { walEnd: 0n, ...this.#offer(record, holder, signal) };
   }
 
   #end({ timeline, highest }: Entitlement, replay: ReplaySighting, signal: AbortSignal): bigint | undefined {
@@ -92,25 +94,28 @@ export class OwnEnd {
     );
   }
 
-  #offer(record: Entitlement, { replay, mayOffer }: WalHolder, signal: AbortSignal): bigint | undefined {
+  #offer(record: Entitlement, { replay, mayOffer }: WalHolder, signal: AbortSignal): WalFigures {
     const { shared, wal } = this.#options;
-    const best = longestWal(shared, [...record.entitled.keys()]);
+    const best = longestWal(shared, record);
     // In an ordinary failover, nobody compares. Reading and reporting would only compete with the promotion.
-    if (best === 0n && this.#offeredFrom === undefined) return undefined;
-    if (replay === undefined || !mayOffer) return 0n;
+    if (best === 0n && this.#offeredFrom === undefined) return {};
+    if (replay === undefined || !mayOffer) return { walOffer: 0n };
     const { run, hasReadAll, position } = replay;
     // A server that accepts no connections sends no WAL either.
-    if (hasReadAll && position === undefined) return 0n;
+    if (hasReadAll && position === undefined) return { walOffer: 0n };
     // Nobody fetches from a member that is behind, so its WAL needs no check until a candidate lowers its figure.
-    if (hasReadAll && best >= (position ?? 0n)) return position;
+    if (hasReadAll && best >= (position ?? 0n)) return { walOffer: position, walOfferFrom: best };
     this.#offeredFrom ??= best;
     // What has stopped the last reading may lie before the end of a better candidate.
     const isOvertaken = best > (this.#read?.end ?? best);
     if (best > 0n && (best < this.#offeredFrom || isOvertaken)) this.#offeredFrom = best;
     const after = { timeline: record.timeline, position: this.#offeredFrom };
-    return this.#readOnce(['offer', run, after.timeline, after.position], signal, (on, onProgress) =>
-      wal.offer(after, position, on, onProgress).catch(() => 0n),
+    const walOffer = this.#readOnce(
+      ['offer', run, after.timeline, after.position],
+      signal,
+      (on, onProgress) => wal.offer(after, position, on, onProgress).catch(() => 0n),
     );
+    return walOffer === undefined ? {} : { walOffer, walOfferFrom: after.position };
   }
 
   /** @returns undefined until `read` has ended for these inputs */

@@ -7,7 +7,7 @@ import type { SharedState } from '../../shared.js';
 import type { LocalView } from '../local-view.js';
 import { WalContest } from './contest.js';
 import { OwnCommits } from './own-commits.js';
-import type { ReplaySighting } from './own-end.js';
+import type { ReplaySighting, WalFigures } from './own-end.js';
 import { WalProof } from './proof.js';
 
 export interface WalWatchOptions {
@@ -37,10 +37,7 @@ export interface WalStanding {
   readonly isPromotable: boolean;
   readonly kept: KeptCommits | undefined;
   readonly advice: string | undefined;
-  readonly local: Pick<
-    LocalView,
-    'walEnd' | 'walOffer' | 'progress' | 'donor' | 'keptCommits' | 'mayLackWal'
-  >;
+  readonly local: Pick<LocalView, keyof WalFigures | 'donor' | 'keptCommits' | 'mayLackWal'>;
 }
 
 /** Finds out whether this member's WAL allows its promotion, and what it tells the others about that WAL. */

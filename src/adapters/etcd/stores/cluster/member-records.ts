@@ -64,6 +64,9 @@ export const memberReport = new StoredRecord<MemberReport>(
       wal_end: position(
         'While there is no primary: where the last complete WAL record of this entitled member ends, or 0/0 if it cannot take over. Omitted until it has read its WAL files, and by earlier builds.',
       ).optional(),
+      wal_offer_from: position(
+        'The `wal_end` that `wal_offer` answers. Earlier WAL was not checked.',
+      ).optional(),
       wal_offer: position(
         'While there is no primary, on a member that cannot take over: how far the next primary can fetch WAL from it, or 0/0. Omitted until another member reports `wal_end`, and by earlier builds.',
       ).optional(),
@@ -236,6 +239,7 @@ export const memberReport = new StoredRecord<MemberReport>(
     'job',
     'walEnd',
     'walOffer',
+    'walOfferFrom',
     'keptCommits',
     'stoppedCopy',
     'badPage',

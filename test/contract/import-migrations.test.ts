@@ -215,7 +215,8 @@ describe('another pgcm import copy', () => {
   it('renews a table that stops the replication', async () => {
     for (const side of ['cluster', 'source'] as const) await pair.ask(side, 'INSERT INTO good VALUES (2)');
     const said = await copy();
-    assert.match(said, /replication of public\.good .*duplicate key/);
+    // PostgreSQL 18 has other words for it.
+    assert.match(said, /replication of public\.good .*(duplicate key|conflict=insert_exists)/);
     assert.equal(brought(said), 'public.good');
   });
 

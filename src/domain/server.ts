@@ -318,7 +318,8 @@ export interface OldPrimary {
 
   /**
    * Stops this primary: cleanly if that takes at most `limit`, and otherwise immediately.
+   * @param giveWay may delay the checks that follow, once PostgreSQL has exited
    * @returns whether the shutdown was clean
    */
-  shutDown(limit: Milliseconds, signal: AbortSignal): Promise<boolean>;
+  shutDown(limit: Milliseconds, signal: AbortSignal, giveWay?: () => Promise<void>): Promise<boolean>;
 }

@@ -21,6 +21,7 @@ import { memberIn, rankOf, type MemberSpec, type SyncPolicy } from '../domain/op
 import type { Milliseconds } from '../domain/time.js';
 import { holdsClients, isStartingAnew } from '../domain/operations/upgrade.js';
 import { monotonic } from '../util/time/clock.js';
+import { WaitingClients } from '../util/tasks/waiting-clients.js';
 
 /**
  * The maximum lifetime of a claim. Before its promotion, a standby reserves the next timeline by writing a claim into
@@ -70,6 +71,8 @@ export interface SharedStateOptions {
 
 /** What this member knows from etcd. */
 export class SharedState {
+  /** A switchover requests its move when all proxies have paused, and withdraws it when all have resumed. */
+  readonly waitingClients = new WaitingClients();
   readonly #options: SharedStateOptions;
   #record: EntitlementReading | undefined;
   #coordination: Coordination | undefined;
@@ -253,7 +256,7 @@ export class SharedState {
    */
   get clientsWaitForAnother(): boolean {
     const move = this.#coordination?.moves.find(({ to }) => to !== this.#options.member);
-    return move !== undefined && monotonic() - this.#moveSince < MAX_REPAIR_DELAY;
+    return move !== undefined && this.waitingClients.comeFirst;
   }
 
   async run(signal: AbortSignal): Promise<void> {
@@ -265,6 +268,7 @@ export class SharedState {
         if (running(found.operations)?.phase !== running(this.#coordination?.operations)?.phase)
           this.#phaseSince = monotonic();
         this.#coordination = found;
+        this.waitingClients.see(found.moves[0]?.id);
         this.#notePromotions(found.reports);
         onChange();
       }, signal),

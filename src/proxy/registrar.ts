@@ -20,6 +20,7 @@ import { WriteBudget } from './write-budget.js';
 import type { ProxyRehearsal } from '../domain/checks/rehearsal.js';
 import { proxyRounds } from '../util/tasks/rounds.js';
 import type { PoolQueue } from '../domain/routing/pool-waits.js';
+import type { WaitingClients } from '../util/tasks/waiting-clients.js';
 
 export interface RegistrarOptions {
   readonly registration: Registration<ProxyState>;
@@ -55,12 +56,9 @@ export interface RegistrarOptions {
   readonly timeout: Limit;
   /** The time between two inspections; by default 10 s. */
   readonly lookInterval?: Milliseconds;
-  /** While clients are paused, state changes are batched for this long before they are published. Default: 400 ms. */
-  readonly batchDelay?: Milliseconds;
+  readonly waitingClients: WaitingClients;
 }
 
-/** Most switchovers are over before this time, so no write competes with them. */
-const BATCH_DELAY: Milliseconds = 400;
 /** A non-urgent change is published once this process is idle, or after this delay at the latest. */
 const LONGEST_DELAY: Milliseconds = 500;
 
@@ -108,6 +106,8 @@ export class Registrar implements Service {
     const works = (): boolean => this.#inspections.value.every(({ inspection }) => inspection.error === '');
     const interval = (): Milliseconds => (works() ? lookInterval : RETRY_INTERVAL);
     await periodically({ interval, first: 'at once' }, signal, async () => {
+      if (this.#inspections.value.length > 0 && works()) await this.#options.waitingClients.giveWay(signal);
+      if (signal.aborted) return;
       // During a pause, an inspection could delay the RESUME, so skip it. PauseManager polls the PgBouncers in the
       // meantime. After hold-timeout, query_wait_timeout can be lowered for a moment, which must not be published.
       if (pauses.status.value.reasons.length > 0 || hold.value.kind === 'over') return;
@@ -134,16 +134,12 @@ export class Registrar implements Service {
       backends,
       pooledTools,
       rehearsal,
-      batchDelay = BATCH_DELAY,
     } = this.#options;
     while (!signal.aborted) {
-      let state = this.#state();
+      const state = this.#state();
       if (this.#published === undefined || !isSame(state, this.#published) || this.#hasNewBackends(state)) {
-        if (this.#isPaused()) await requests.pause.changed(batchDelay, signal);
-        else if (!this.#isUrgent(state)) await untilIdle(LONGEST_DELAY);
-        state = this.#state();
-        this.#published = state;
-        this.#options.registration.set(state);
+        await this.#publishWhenDue(state, signal);
+        continue;
       }
       await anyChanged(
         [
@@ -170,6 +166,31 @@ export class Registrar implements Service {
     }
   }
 
+  async #publishWhenDue(found: ProxyState, signal: AbortSignal): Promise<void> {
+    const { waitingClients, requests, routes, pauses, hold, rehearsal, registration } = this.#options;
+    if (!this.#isUrgent(found) && !waitingClients.comeFirst) await untilIdle(LONGEST_DELAY);
+    let mostWaiting = 0;
+    await waitingClients.giveWay(signal, {
+      inputs: [
+        requests.pause,
+        pauses.status,
+        routes.states,
+        routes.verified,
+        hold,
+        ...(rehearsal ? [rehearsal] : []),
+      ],
+      isUrgent: () => {
+        mostWaiting = Math.max(mostWaiting, pauses.status.value.clientsWaiting);
+        return !this.#canWait(this.#state());
+      },
+    });
+    const state = this.#state();
+    // The report of the RESUME brings the number that was held back. These clients still wait for their logins.
+    const clientsWaiting = Math.max(state.clientsWaiting, waitingClients.comeFirst ? mostWaiting : 0);
+    this.#published = { ...state, clientsWaiting };
+    registration.set(this.#published);
+  }
+
   #hasNewBackends({ backends, pause }: ProxyState): boolean {
     if (pause.kind === 'paused' || isDeepStrictEqual(backends, this.#published?.backends)) return false;
     return this.#backendWrites.take(monotonic());
@@ -184,12 +205,12 @@ export class Registrar implements Service {
     return !isDeepStrictEqual(pause, before?.pause) || rehearsal?.answers !== before?.rehearsal?.answers;
   }
 
-  /**
-   * True if the clients are paused for a switchover and this proxy has already published the pause in etcd. Further
-   * changes are then batched for `batchDelay` or until the pause ends, whichever comes first.
-   */
-  #isPaused(): boolean {
-    return this.#published?.pause.kind === 'paused' && this.#options.requests.pause.value.kind === 'paused';
+  /** Trouble is reported also while clients wait. So is the route of a running proxy, which a switchover may wait for. */
+  #canWait(state: ProxyState): boolean {
+    const before = this.#published;
+    if (this.#isUrgent(state) || state.error !== before?.error) return false;
+    if (state.hold.kind !== 'none' || before.hold.kind !== 'none') return false;
+    return state.pause.kind === 'paused' || state.route?.revision === before.route?.revision;
   }
 
   #state(): ProxyState {

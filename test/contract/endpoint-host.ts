@@ -21,6 +21,7 @@ import { eventually } from '../support/eventually.js';
 import { pgbouncerProgram, type PgBouncerVersion } from './binaries.js';
 import { giveToServer, startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';
 import { freePort, ServerProcess } from './server-process.js';
+import { WaitingClients } from '../../src/util/tasks/waiting-clients.js';
 
 /** A host with a real proxy and real PgBouncers for all endpoints. Only etcd is fake. */
 export class EndpointHost {
@@ -104,7 +105,8 @@ export class EndpointHost {
     const abilities = new BouncerAbilities([bouncer]);
     await abilities.look(this.#stop.signal);
     const files = { abilities, configFile: iniFile, templateFile: this.file('template'), timeout };
-    const staged = stagedFiles({ timeout, log: this.log }, folder);
+    const waitingClients = new WaitingClients();
+    const staged = stagedFiles({ timeout, waitingClients, log: this.log }, folder);
     const config = await PgBouncerIni.open(
       { ...files, writer: staged.add(iniFile, [bouncer]) },
       this.#stop.signal,
@@ -127,6 +129,7 @@ export class EndpointHost {
       ...{ routes, topologies, requests, log, config, timeout, outputs: [], probe: undefined },
       identity: { id: 'app01', host: 'app01', instance: 'i1', version: '0' },
       registration: { ...registration, set: (state) => void (this.state = state) },
+      waitingClients,
       bouncers: [bouncer],
       connections: [bouncer.connections],
       endpoints: endpointsOf(options, config, abilities, this.log, staged),

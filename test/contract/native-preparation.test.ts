@@ -88,7 +88,7 @@ describe('the preparations for a switchover', () => {
     await prepare(standby, 'ready-wal');
     await prepare(primary, 'fill-rest');
     const left = await room();
-    assert.ok(left > 0.1 * MB && left < 0.5 * MB, `${left} bytes are left`);
+    assert.ok(left > 1.35 * MB && left < 1.75 * MB, `${left} bytes are left`);
     assert.equal(await segment(0), present);
     for (const { data } of [primary, standby])
       assert.equal(statSync(join(data, 'pg_wal', next)).size, 16 * MB);

@@ -9,6 +9,7 @@ import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import { startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';
 import { serverIdentity } from './server-process.js';
+import { WaitingClients } from '../../src/util/tasks/waiting-clients.js';
 
 for (const version of ['old', 'new'] as const) {
   describe(`a new route for the ${version} PgBouncer`, () => {
@@ -18,17 +19,17 @@ for (const version of ['old', 'new'] as const) {
     let stop: AbortController;
     let running: Promise<void>;
     let disk: 'works' | 'hangs' | 'fails';
-    let isPaused: boolean;
+    let waitingClients: WaitingClients;
 
     beforeEach(async () => {
       server = await startPgBouncer({ version, databases: 'app = host=127.0.0.1' });
       mkdirSync((folder = join(server.folder, 'run')));
-      isPaused = false;
+      waitingClients = new WaitingClients();
       file = new StagedFile(server.iniFile, [server.bouncer.loader], {
         folder,
         timeout: 5_000,
         log: new FakeLog(),
-        isPaused: () => isPaused,
+        waitingClients,
       });
       stop = new AbortController();
       running = file.run(stop.signal);
@@ -78,7 +79,7 @@ for (const version of ['old', 'new'] as const) {
 
     it('is saved later while clients are paused, but does not wait for the end of a long pause', async () => {
       const isSaved = (): boolean => readFileSync(server.iniFile, 'utf8').includes('host=127.0.0.2');
-      isPaused = true;
+      waitingClients.see('a pause');
       const routing = routeTo('127.0.0.2');
       await delay(300);
       assert.equal(isSaved(), false);

@@ -6,11 +6,12 @@ import type { ProxyPause, ProxyState, ProxyWaits } from '../../src/domain/cluste
 import type { PauseStatus } from '../../src/adapters/pgbouncer/pausing/pause-manager.js';
 import type { RouteState, VerifiedRoute } from '../../src/proxy/routing/route-applier.js';
 import { Registrar } from '../../src/proxy/registrar.js';
-import { untilAborted } from '../../src/util/time/deadline.js';
 import { Latest } from '../../src/util/tasks/latest.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { WaitingClients } from '../../src/util/tasks/waiting-clients.js';
+import { sleep, untilAborted } from '../../src/util/time/deadline.js';
 
 useVirtualTime({ limit: 150_000 });
 
@@ -24,6 +25,8 @@ describe('the registration of a proxy', () => {
   let verified: Latest<VerifiedRoute | undefined>;
   let pause: Latest<ProxyPause>;
   let status: Latest<PauseStatus>;
+  let hold: Latest<HoldState>;
+  let waitingClients: WaitingClients;
   let stop: AbortController;
   let running: Promise<void>;
   let bouncer: FakeBouncer;
@@ -32,14 +35,16 @@ describe('the registration of a proxy', () => {
   beforeEach(() => {
     bouncer = new FakeBouncer();
     listen = undefined;
-    return start(60_000);
+    return start();
   });
-  async function start(batchDelay: number): Promise<void> {
+  async function start(): Promise<void> {
     told = [];
     states = new Latest<RouteState>({ kind: 'waiting' });
     verified = new Latest<VerifiedRoute | undefined>(undefined);
     pause = new Latest<ProxyPause>({ kind: 'running' });
     status = new Latest(calm);
+    hold = new Latest<HoldState>({ kind: 'none' });
+    waitingClients = new WaitingClients();
     stop = new AbortController();
     running = new Registrar({
       registration: {
@@ -51,13 +56,13 @@ describe('the registration of a proxy', () => {
       routes: { states, verified },
       requests: { pause, waits: new Latest<ProxyWaits | undefined>(undefined), ready: Promise.resolve() },
       pauses: { status },
-      hold: new Latest<HoldState>({ kind: 'none' }),
+      hold,
       bouncers: [bouncer],
       follows: () => 'all',
       listen: () => Promise.resolve(listen),
       timeout: 1_000,
       lookInterval: 60_000,
-      batchDelay,
+      waitingClients,
     }).run(stop.signal);
     await eventually(() => told.length > 0 && told.at(-1)?.bouncers.length === 1);
     told = [];
@@ -74,6 +79,7 @@ describe('the registration of a proxy', () => {
     });
 
   async function paused(): Promise<void> {
+    waitingClients.see('a pause');
     status.set(holding);
     pause.set({ kind: 'paused', request: '1' });
     await eventually(() => told.at(-1)?.pause.kind === 'paused');
@@ -113,7 +119,7 @@ describe('the registration of a proxy', () => {
     stop.abort();
     await running;
     bouncer.stop();
-    await start(20);
+    await start();
     const error = (): string | undefined => told.at(-1)?.bouncers[0]?.error;
     // The route applier may not have noticed the short restart, so nothing tells the registrar.
     bouncer.start();
@@ -135,10 +141,39 @@ describe('the registration of a proxy', () => {
     );
   });
 
+  it('while clients wait, holds back their number, but no answer to a switchover and no hold', async () => {
+    await paused();
+    const news = [
+      () => pause.set({ kind: 'paused', request: '1', closesSessions: true }),
+      () => pause.set({ kind: 'running' }),
+      () => routed(6n),
+      () => hold.set({ kind: 'held', since: 0, why: 'silent' }),
+    ];
+    for (const [count, tell] of news.entries()) {
+      status.set({ ...holding, clientsWaiting: 1 - (count % 2) });
+      await sleep(450, stop.signal);
+      assert.equal(told.length, count);
+      tell();
+      await sleep(1, stop.signal);
+      assert.equal(told.length, count + 1);
+    }
+  });
+
+  it('reports the clients of a short pause with its end, and their absence after the logins', async () => {
+    await paused();
+    status.set({ ...holding, clientsWaiting: 6 });
+    await sleep(900, stop.signal);
+    waitingClients.see(undefined);
+    status.set(calm);
+    pause.set({ kind: 'running' });
+    await sleep(400, stop.signal);
+    assert.deepEqual(
+      told.map((state) => `${state.pause.kind} ${state.clientsWaiting}`),
+      ['running 6', 'running 0'],
+    );
+  });
+
   it('publishes a new route after a short delay if the clients stay paused', async () => {
-    stop.abort();
-    await running;
-    await start(20);
     await paused();
     routed(6n);
     await eventually(() => told.length > 0);

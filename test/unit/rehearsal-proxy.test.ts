@@ -11,6 +11,7 @@ import { Latest } from '../../src/util/tasks/latest.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { Random } from '../torture/random.js';
+import type { PauseRequest } from '../../src/domain/cluster/switchover.js';
 
 useVirtualTime({ limit: 2_000_000 });
 
@@ -39,6 +40,7 @@ class Site {
   readonly knocks: { member: string; user: string | undefined; at: number }[] = [];
   ways: readonly ClientWay[] = [wayOf('app')];
   isPaused = false;
+  phase: PauseRequest['phase'] | undefined;
   answer: (member: string, user: string | undefined) => Trial = () => passed;
 
   /** @param running how many of the proxies to simulate */
@@ -64,6 +66,7 @@ class Site {
         new ProxyRehearser({
           ...{ trials, verified, topology: this.topology, asked: this.asked, log: this.log },
           viewOf: (host) => routeView(host, this.topology.value, new Map(), 'none'),
+          phase: () => this.phase,
           isPaused: () => this.isPaused,
           random: () => random.between(0, 1),
         }),
@@ -165,6 +168,44 @@ describe('the rehearsal of a proxy', () => {
     site.asked.set('run-1');
     await sleep(500, never);
     assert.deepEqual([failures(), rehearsal.state.value.answers], [['pg02'], 'run-1']);
+  });
+
+  it('in a switchover, tries all members before the move, and only the primary after it', async () => {
+    const { site, rehearsal } = startOne();
+    site.ways = [wayOf('app'), { port: 5432, tls }];
+    await sleep(5_000, never);
+    site.knocks.length = 0;
+    site.phase = 'abort';
+    site.asked.set('before');
+    for (const down of ['', 'pg02', 'pg03']) {
+      site.topology.set(topologyWith(down));
+      await sleep(10_000, never);
+    }
+    assert.equal(site.knocks.splice(0).length, 6);
+    site.phase = 'release';
+    site.asked.set('after');
+    await sleep(500, never);
+    assert.equal(rehearsal.state.value.answers, 'after');
+    site.phase = undefined;
+    site.topology.set(topologyWith());
+    await sleep(6_000, never);
+    assert.deepEqual(
+      site.knocks.splice(0).map(({ member }) => member),
+      ['pg01', 'pg01'],
+    );
+    await sleep(3_500, never);
+    assert.equal(site.knocks.length, 6, 'the regular rounds go on');
+  });
+
+  it('names a client that the primary refuses after the move, and which other member does so too', async () => {
+    const { site, failures } = startOne();
+    await sleep(5_000, never);
+    site.answer = (member, user) =>
+      member !== 'pg03' && user === 'app' ? { kind: 'refused', why: 'no' } : passed;
+    site.phase = 'release';
+    site.asked.set('after');
+    await sleep(500, never);
+    assert.deepEqual(failures(), ['pg01 app to the database shop', 'pg02 app to the database shop']);
   });
 
   it('with 1,000 proxies, a member gets few logins a second, and all answer a switchover in 10 s', async () => {

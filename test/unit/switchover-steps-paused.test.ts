@@ -657,12 +657,13 @@ describe('the step `release`', () => {
   });
 
   for (const [what, isMoved, provenRoutes, knowsOutage, delay] of [
-    ['they should resume by themselves', true, true, true, 300],
+    ['they should resume by themselves', true, true, true, 2_000],
     ['nothing has moved', false, true, true, 0],
     ['routes are not proven', true, false, true, 0],
     ['one of them runs an earlier release', true, true, false, 0],
   ] as const) {
     it(`asks the proxies after ${delay} ms if ${what}`, async () => {
+      stage.state = { ...stage.state, options: { ...stage.state.options, resumeTimeout: 5_000 } };
       stage.native(provenRoutes ? { provenRoutes } : {});
       await (isMoved ? stage.afterMove() : stage.afterPause());
       stage.report('app01', { pause: paused, knowsOutage: true });

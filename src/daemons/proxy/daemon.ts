@@ -40,6 +40,8 @@ import type { DetourFeed } from '../../proxy/routing/detour-feed.js';
 import { poolRound } from '../../proxy/pools/pool-round.js';
 import { QueueWatch } from '../../proxy/pools/queue-watch.js';
 import { PathCheck, type PathTools } from '../../proxy/endpoints/path-check.js';
+import { WaitingClients } from '../../util/tasks/waiting-clients.js';
+import { waitingWatch } from '../../proxy/holding/waiting-watch.js';
 
 export interface ProxyParts {
   readonly identity: Pick<ProxyState, 'id' | 'host' | 'instance' | 'version'>;
@@ -56,6 +58,8 @@ export interface ProxyParts {
   /** Writes pgbouncer.ini. See pgbouncer/pgbouncer-ini.ts. */
   readonly config: BouncerConfig;
   readonly endpoints?: EndpointParts | undefined;
+  /** Set if other parts of this process need the signal too. */
+  readonly waitingClients?: WaitingClients;
   readonly replicas: ReplicaRules;
   /** Config files of other programs, such as HAProxy. */
   readonly outputs: readonly Output[];
@@ -154,6 +158,7 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  */
 export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const { bouncers, config, log, timeout, detours, retryInterval, holdMemory, isRestarting } = parts;
+  const { waitingClients = new WaitingClients() } = parts;
   const routes = detours?.around(parts.routes) ?? parts.routes;
   // Before the first route, `config` can only guess, and would also pause the readers of standbys.
   const follows = (): BouncerConfig['follows'] =>
@@ -190,11 +195,11 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   });
   const { verified } = proxy;
   const primary = (): Address | undefined => verified.value?.route.address;
+  const signs = { routes: proxy.states, topology: topologies.latest, pausing: pauses.pausing };
   const others = endpoints(parts.endpoints ?? {}, {
-    routes: proxy.states,
-    topology: topologies.latest,
+    ...signs,
     views,
-    pausing: pauses.pausing,
+    waitingClients,
     outage: outage.isOn,
     ready,
     isRestarting,
@@ -206,6 +211,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     new ClientList({
       ...parts.clients,
       route: verified,
+      waitingClients,
       bouncers: all,
       primary,
       log,
@@ -305,11 +311,13 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       asked: requests.rehearsal,
       log,
       viewOf: (host) => views.of(host),
-      isPaused: () => pauses.paused,
+      phase: () => requests.phase,
+      isPaused: () => pauses.paused || waitingClients.comeFirst,
     });
   const { identity, registration, publicAddresses } = parts;
   const registrar = new Registrar({
     registration,
+    waitingClients,
     identity,
     certificateExpires: parts.certificateExpires,
     importError: detours && (() => detours.error),
@@ -390,6 +398,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     // Start the PauseManager first: until it has started, it refuses requests from the other services.
     services: [
       pauses,
+      waitingWatch(waitingClients, signs),
       proxy,
       topologies,
       requests,
@@ -400,12 +409,14 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       poolRound([
         holding.length > 0 ? trouble : undefined,
         standbys,
-        pooled,
+        pooled && waitingClients.deferring(pooled),
         ...waiting,
         ...paths.values(),
-        ...keepers,
-        ...keeperOf(parts.endpoints?.readOnly?.bouncer),
-        ...all.map((bouncer) => overrideChore(bouncer, () => pauses.pausing.value)),
+        ...[
+          ...keepers,
+          ...keeperOf(parts.endpoints?.readOnly?.bouncer),
+          ...all.map((bouncer) => overrideChore(bouncer, () => pauses.pausing.value)),
+        ].map((one) => waitingClients.deferring(one)),
       ]),
       ...outputs,
       ...(clients ? [clients] : []),

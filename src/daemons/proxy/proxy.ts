@@ -47,15 +47,13 @@ import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 import { keepHostName } from '../../setup/host-name.js';
 import { proxyStop } from './restart.js';
 import { withTimeout } from '../../util/time/deadline.js';
+import { WaitingClients } from '../../util/tasks/waiting-clients.js';
 
 export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal, env }) => {
   const bouncers = bouncersOf(config, { delaysPackets: config['delay-packets'], log });
   const abilities = new BouncerAbilities(bouncers);
-  const staged = stagedFiles({
-    timeout: config['pgbouncer-timeout'],
-    log,
-    isPaused: (): boolean => daemon.pauses.paused,
-  });
+  const waitingClients = new WaitingClients();
+  const staged = stagedFiles({ timeout: config['pgbouncer-timeout'], log, waitingClients });
   const writer = staged.add(config['pgbouncer-config-file'], bouncers);
   // Read the pgbouncer.ini template first: if it is invalid, pgcm exits before it has changed anything.
   const bouncerConfig = await openTemplate(config, { abilities, readers: bouncers, writer }, signal);
@@ -86,6 +84,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
     config: bouncerConfig,
     detours: detourFeed(config, etcd, bouncerConfig),
     endpoints,
+    waitingClients,
     trials: proxyTrials(config, etcd, writing, toPostgres),
     outputs: config.output.map((output) => new TemplatedOutput(output)),
     clients: clientList(config, toPostgres),

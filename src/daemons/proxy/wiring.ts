@@ -30,6 +30,7 @@ type PassedOn =
   | 'connections'
   | 'config'
   | 'endpoints'
+  | 'waitingClients'
   | 'trials'
   | 'detours'
   | 'publicAddresses'

@@ -21,10 +21,12 @@ export interface ArchiveKeeping {
    * Looks after the WAL archive until the signal is aborted.
    * @param standing returns undefined until etcd has been read
    * @param note adds an entry to the cluster's history
+   * @param waitingClients each round gives way to them
    */
   run(
     standing: () => ArchiveStanding | undefined,
     signal: AbortSignal,
     note?: (kind: string, text: string) => void,
+    waitingClients?: { giveWay(signal: AbortSignal): Promise<void> },
   ): Promise<void>;
 }

@@ -146,7 +146,8 @@ export class ControlLoop implements Service {
         if (this.#problems.settle('iteration')) this.#failures = 0;
         [this.#problem, this.#isTimeout] = [undefined, false];
         if (action === 'wait') {
-          if (this.#options.observer.acceptsQueries) this.#slots.keep();
+          const { observer, shared } = this.#options;
+          if (observer.acceptsQueries && !shared.waitingClients.comeFirst) this.#slots.keep();
           if (this.#local.state === 'standby') this.#prepareForPromotion();
           await this.#wake.wait(this.#isHealthy ? untilBeat(superviseRounds.control) : INTERVAL, signal);
         }

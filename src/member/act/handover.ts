@@ -14,6 +14,8 @@ export interface HandoverOptions {
   readonly shared: Pick<SharedState, 'trusted' | 'move' | 'isClaimed' | 'upstream'>;
   readonly postgres: OldPrimary;
   readonly coordination: Pick<CoordinationStore, 'requestMove'>;
+  /** Delays what follows the shutdown, including the restart. */
+  readonly giveWay?: (signal: AbortSignal) => Promise<void>;
   /** Called when `due` has become true. */
   readonly onDue: () => void;
   readonly log: Log;
@@ -114,16 +116,27 @@ export class Handover {
     const began = monotonic();
     this.#last = { id, timeline: shared.trusted?.timeline };
     const last = this.#last;
+    let ended: Milliseconds | undefined;
+    const giveWay = async (): Promise<void> => {
+      ended = monotonic();
+      await this.#options.giveWay?.(signal);
+    };
     try {
-      last.isClean = await postgres.shutDown(handover, signal);
+      last.isClean = await postgres.shutDown(handover, signal, giveWay);
     } finally {
       last.isClean ??= false;
     }
-    const fields = { switchover: id, to, clean: last.isClean, elapsed_ms: Math.round(monotonic() - began) };
+    const fields = {
+      switchover: id,
+      to,
+      clean: last.isClean,
+      elapsed_ms: Math.round((ended ?? monotonic()) - began),
+    };
     const late = `PostgreSQL did not shut down within ${formatDuration(handover)} (handover-timeout), so pgcm has stopped it immediately. No commit is lost, but it may need a repair`;
     if (last.isClean)
       log.info(events.nativeHandedOver, fields, `PostgreSQL has shut down for the switchover to ${to}`);
     else log.warn(events.nativeHandedOver, fields, late);
+    if (ended === undefined) await giveWay();
   }
 
   /** Whether this primary is being shut down for a switchover, so that its loss is no news. */

@@ -9,6 +9,8 @@ import { LayoutWatch } from '../observe/layout-watch.js';
 import type { Common } from './common.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { untilAborted } from '../../util/time/deadline.js';
+import { mayStayDown } from '../decide/staying-down.js';
+import { Latest } from '../../util/tasks/latest.js';
 
 /** The parts that carry out what the control loop decides. */
 export interface Acting {
@@ -31,12 +33,22 @@ export function actingParts({ options, member, shared, news, log, isNative }: Co
     ? new Orders({ ...operations, task, layout, member, shared, log, onAnswer: news.decisionDue.tell })
     : undefined;
   const chronicle = isNative ? new Chronicle(operations.journal, log) : undefined;
+  const changes = new Latest(undefined);
   const handover = new Handover({
     member,
     shared,
     log,
     coordination,
     postgres: server.oldPrimary,
+    giveWay(signal) {
+      const streamed = (shared.coordination?.reports ?? []).flatMap(({ name, streams }) =>
+        streams ? name : [],
+      );
+      return shared.waitingClients.giveWay(signal, {
+        inputs: [changes],
+        isUrgent: () => !mayStayDown(member, shared, shared.syncPolicy.strict ?? options.strict, streamed),
+      });
+    },
     onDue: news.decisionDue.tell,
   });
   const readers = new ReaderDrain({
@@ -48,6 +60,7 @@ export function actingParts({ options, member, shared, news, log, isNative }: Co
   });
   const settings = new SettingsKeeper({ shared, server, log, onChange: news.changed.tell });
   news.changed.add(() => {
+    changes.set(undefined);
     readers.wake();
     orders?.wake();
   });

@@ -44,6 +44,7 @@ export function dutyParts(common: Common, acting: Acting, observing: Observing):
         () => archiveStanding(shared, member),
         signal,
         (kind, text) => acting.chronicle?.note(kind, text),
+        shared.waitingClients,
       ),
   };
   const chores = [
@@ -52,7 +53,7 @@ export function dutyParts(common: Common, acting: Acting, observing: Observing):
     etcdLeader,
     acting.layout,
     listingChore(options, shared),
-  ];
+  ].map((chore) => chore && shared.waitingClients.deferring(chore));
   const slowRound = round('the slow round', superviseRounds.slow, () => undefined, chores);
   const native = isNative ? nativeDuties(common, observing) : [];
   return { lastKnown, services: [options.removals, slowRound, lastKnown, archive, ...native] };

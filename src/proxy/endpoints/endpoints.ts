@@ -6,6 +6,8 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { EndpointApplier, type EndpointApplierOptions } from './endpoint-applier.js';
 import { ReadOnlyEndpoint } from './read-only-endpoint.js';
 import { SessionEndpoint, type SessionEndpointOptions } from './session-endpoint.js';
+import type { WaitingClients } from '../../util/tasks/waiting-clients.js';
+import type { RouteViews } from '../routing/route-views.js';
 
 export interface EndpointParts {
   readonly session?: (Endpoint & { readonly control: SessionControl }) | undefined;
@@ -16,6 +18,8 @@ export interface EndpointSurroundings
   extends
     Omit<EndpointApplierOptions, 'endpoint'>,
     Pick<SessionEndpointOptions, 'pausing' | 'ready' | 'isRestarting'> {
+  readonly waitingClients: WaitingClients;
+  readonly views: Pick<RouteViews, 'of' | 'lastLost'>;
   readonly topology: Latest<PublishedTopology | undefined>;
   readonly outage?: Latest<boolean>;
 }

@@ -2,8 +2,7 @@ import type { Bouncer } from '../../domain/routing/bouncer.js';
 import { hasCode } from '../../domain/errors.js';
 import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/time/clock.js';
-import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
 import { anyChanged, type Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import type { RouteState } from '../routing/route-applier.js';
@@ -11,15 +10,17 @@ import type { RouteViews } from '../routing/route-views.js';
 import type { EndpointApplier } from './endpoint-applier.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
 import { untilBeat } from '../../util/time/beat.js';
+import type { WaitingClients } from '../../util/tasks/waiting-clients.js';
 
 export interface ReadOnlyEndpointOptions {
   readonly applier: EndpointApplier;
   readonly bouncer: Pick<Bouncer, 'name' | 'untilNoLogins' | 'pause' | 'hold' | 'resume'>;
   readonly routes: Latest<RouteState>;
   readonly topology: Latest<PublishedTopology | undefined>;
-  readonly views: Pick<RouteViews, 'of'>;
+  readonly views: Pick<RouteViews, 'of' | 'lastLost'>;
   /** Whether the pooled clients are paused or held, or are about to be. */
   readonly pausing: Latest<boolean>;
+  readonly waitingClients: WaitingClients;
   /** Whether the standbys stop too. */
   readonly outage?: Latest<boolean>;
   /** Whether another process follows this one at once. Paused clients are then left to it. */
@@ -30,12 +31,6 @@ export interface ReadOnlyEndpointOptions {
 
 /** Before the first topology, no standby looks healthy. So a proxy that has just started waits this long for it. */
 const FIRST_TOPOLOGY: Milliseconds = 2_000;
-
-/** How long a RELOAD waits for the end of a pause, counted from its start and again from each news of a new primary. */
-const LONGEST_DELAY: Milliseconds = 500;
-
-/** After a pause, PgBouncer needs this long for its logins to the new primary. */
-const FIRST_LOGINS: Milliseconds = 100;
 
 /**
  * Keeps the read-only endpoint pointed to the healthy standbys. While its fallback is the primary, its clients wait
@@ -48,8 +43,8 @@ export class ReadOnlyEndpoint implements Service {
   #told: 'open' | 'paused' | 'unknown' = 'unknown';
   /** Whether PgBouncer may still send readers to the primary, although the newest topology does not. */
   #usedPrimary = false;
-  /** Until when the present pause delays the endpoint, and the primary that was known when this was set. */
-  #delay: { readonly primary: string; readonly endsAt: Milliseconds } | undefined;
+  /** The servers in the last configuration. */
+  #servers: readonly string[] = [];
   /** A RESUME must not overtake a PAUSE. */
   #pause: Promise<unknown> = Promise.resolve();
 
@@ -95,27 +90,19 @@ export class ReadOnlyEndpoint implements Service {
     if (this.#told !== 'open') await applier.reporting(() => this.#resume(never), never);
   }
 
-  /** The paused clients get the processors first. Readers of standbys lose nothing by a later RELOAD. */
-  async #giveWay(signal: AbortSignal): Promise<void> {
-    const { pausing, routes, topology, outage = pausing } = this.#options;
-    const concernsReaders = (): boolean =>
-      this.#told !== 'open' ||
-      this.#usedPrimary ||
-      this.#wantsPrimary ||
-      this.#options.outage?.value === true;
-    const isPausing = (): boolean => pausing.value;
-    const wasPausing = isPausing();
-    while (isPausing() && !concernsReaders() && !signal.aborted) {
-      // The topology and the route name a new primary in either order.
-      const primary = [topology.value?.primary.name, this.#route?.route.address].join();
-      if (this.#delay?.primary !== primary) this.#delay = { primary, endsAt: monotonic() + LONGEST_DELAY };
-      const left = this.#delay.endsAt - monotonic();
-      if (left <= 0) break;
-      await anyChanged([pausing, routes, topology, outage], signal, left);
-    }
-    if (isPausing()) return;
-    this.#delay = undefined;
-    if (wasPausing && !concernsReaders()) await sleep(FIRST_LOGINS, signal);
+  /** Readers of working standbys lose nothing by a later RELOAD. */
+  #giveWay(signal: AbortSignal): Promise<void> {
+    const { waitingClients, views, pausing, routes, topology, outage = pausing } = this.#options;
+    return waitingClients.giveWay(signal, {
+      inputs: [pausing, routes, topology, outage, views.lastLost],
+      isUrgent: () =>
+        this.#told !== 'open' ||
+        this.#usedPrimary ||
+        this.#wantsPrimary ||
+        this.#hasLostServer ||
+        (this.#servers.length === 0 && this.#wantedServers.length > 0) ||
+        this.#options.outage?.value === true,
+    });
   }
 
   async #follow(signal: AbortSignal): Promise<void> {
@@ -134,7 +121,9 @@ export class ReadOnlyEndpoint implements Service {
     const mayUsePrimary = (): boolean => this.#usedPrimary || !applier.hasApplied;
     const mayResume = (): boolean => this.#told !== 'open' && !(pausing.value && mayUsePrimary());
     try {
+      const servers = this.#wantedServers;
       await applier.apply(signal);
+      this.#servers = servers;
     } catch (error) {
       if (mayResume()) await this.#resume(signal);
       throw error;
@@ -159,10 +148,19 @@ export class ReadOnlyEndpoint implements Service {
     return value.kind === 'waiting' ? undefined : value;
   }
 
-  get #wantsPrimary(): boolean {
+  get #wantedServers(): readonly string[] {
     const host = this.#route?.route.address;
-    return (
-      host !== undefined && this.#options.views.of(host).replicas.some(({ address }) => address === host)
-    );
+    return host === undefined ? [] : this.#options.views.of(host).replicas.map(({ address }) => address);
+  }
+
+  get #wantsPrimary(): boolean {
+    return this.#wantedServers.includes(this.#route?.route.address ?? '');
+  }
+
+  /** A standby that was promoted still serves its readers. */
+  get #hasLostServer(): boolean {
+    const promoted = this.#options.topology.value?.members.find(({ role }) => role === 'primary')?.address;
+    const working = [...this.#wantedServers, this.#route?.route.address, promoted];
+    return this.#servers.some((server) => !working.includes(server));
   }
 }

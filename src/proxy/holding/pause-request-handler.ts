@@ -96,6 +96,8 @@ export class PauseRequestHandler implements Service {
   readonly waits = new Latest<ProxyWaits | undefined>(undefined);
   /** The id of the rehearsal that a switchover asks for. */
   readonly rehearsal = new Latest<string | undefined>(undefined);
+  /** The phase of the request in etcd. Undefined while no switchover is under way. */
+  phase: PauseRequest['phase'] | undefined;
   /**
    * Resolves after the first read from etcd. If that read finds a pause request, the promise also waits for the attempt
    * to pause the clients.
@@ -130,6 +132,7 @@ export class PauseRequestHandler implements Service {
   }
 
   #onRequest(stored: PauseRequest | undefined): void {
+    this.phase = stored?.phase;
     if (stored?.rehearsal !== this.rehearsal.value) this.rehearsal.set(stored?.rehearsal);
     const { id } = this.#options;
     const isForOthers = id !== undefined && stored?.only?.includes(id) === false;

@@ -16,6 +16,7 @@ import { proxyRounds } from '../../util/tasks/rounds.js';
 import { onBeat } from '../../util/time/beat.js';
 import { monotonic } from '../../util/time/clock.js';
 import { hasCode } from '../../domain/errors.js';
+import type { WaitingClients } from '../../util/tasks/waiting-clients.js';
 
 export interface ClientListOptions {
   /** auth_file of PgBouncer. */
@@ -39,6 +40,7 @@ export interface ClientListOptions {
   readonly logOut?: () => void;
   /** Reapplies the settings that pgcm made with SET on PgBouncer's admin console. Each RELOAD resets those settings. */
   readonly afterReload: (bouncer: Bouncer, signal: AbortSignal) => Promise<void>;
+  readonly waitingClients?: WaitingClients;
   /** Whether the proxy makes clients wait on purpose. Without this function, no waiting client is disconnected. */
   readonly isPaused?: () => boolean;
   /** How often the roles are copied; by default every 5 s. */
@@ -85,7 +87,7 @@ export class ClientList implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { interval = proxyRounds.roles, primary, route, log } = this.#options;
+    const { interval = proxyRounds.roles, primary, route, waitingClients, log } = this.#options;
     const wake = new WakeUp();
     // Only for the first route. A later one has the same roles, and a login would compete with the waiting clients.
     if (primary() === undefined) route?.onNext(() => wake.now());
@@ -95,7 +97,7 @@ export class ClientList implements Service {
     };
     // A few failures are normal during a switchover, so do not warn at the first one.
     const schedule = { interval: onBeat(interval), onError, reportFrom: FAILURES_BEFORE_WARNING };
-    await periodically({ ...schedule, wake, first: 'at once' }, signal, () =>
+    await periodically({ ...schedule, waitingClients, wake, first: 'at once' }, signal, () =>
       this.#update(signal).finally(this.#options.logOut),
     );
   }

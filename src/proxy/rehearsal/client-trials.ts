@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { Address } from '../../domain/address.js';
 import type { ClientWay, Failure, ProxyTrials, Trial } from '../../domain/checks/rehearsal.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -16,6 +17,13 @@ interface KnownClient {
 }
 
 const keyOf = ({ port, client }: ClientWay): string => JSON.stringify([port, client]);
+
+/** A way without a client only tries the connection, as every client on that port does. */
+const includes = (one: ClientWay, other: ClientWay): boolean =>
+  one.client !== undefined &&
+  other.client === undefined &&
+  one.port === other.port &&
+  isDeepStrictEqual(one.tls, other.tls);
 
 /** Tries the members as the clients of this proxy would, a few clients in each round, and remembers the results. */
 export class ClientTrials {
@@ -47,6 +55,19 @@ export class ClientTrials {
     return [...failures, ...refusals.filter(isOpen)];
   }
 
+  /** Tries one member once, and remembers nothing. Only `run` can tell what a refusal means. */
+  async allPass(
+    address: Address,
+    ways: readonly ClientWay[],
+    most: number,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const trials = this.#trials;
+    for (const way of this.#due(ways).slice(0, most))
+      if ((await trials.knock(address, way, signal)).kind !== 'passed') return false;
+    return trials.login === undefined || (await trials.login(address, signal)).kind === 'passed';
+  }
+
   #due(ways: readonly ClientWay[]): readonly ClientWay[] {
     const all = new Map(ways.map((way) => [keyOf(way), way]));
     for (const key of this.#known.keys()) if (!all.has(key)) this.#known.delete(key);
@@ -56,7 +77,8 @@ export class ClientTrials {
       ...[...all.keys()].filter((key) => !this.#known.has(key)),
       ...wanted.map(([key]) => key),
     ]);
-    const due = [...keys].flatMap((key) => all.get(key) ?? []);
+    const open = [...keys].flatMap((key) => all.get(key) ?? []);
+    const due = open.filter((way) => !open.some((other) => includes(other, way)));
     // PostgreSQL logs each refusal, so an unwanted client is not imitated again. The connection is still tried.
     return due.length > 0 ? due : ways.slice(0, 1).map(({ port, tls }) => ({ port, tls }));
   }

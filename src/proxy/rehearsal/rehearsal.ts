@@ -18,6 +18,7 @@ import { backoffDelay } from '../../util/time/retry.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import type { VerifiedRoute } from '../routing/route-applier.js';
 import { ClientTrials, type TrialTarget } from './client-trials.js';
+import type { PauseRequest } from '../../domain/cluster/switchover.js';
 
 export interface ProxyRehearserOptions {
   readonly trials: ProxyTrials;
@@ -26,6 +27,8 @@ export interface ProxyRehearserOptions {
   readonly viewOf: (primary: Address) => RouteView;
   /** The `PauseRequest.rehearsal` in etcd. */
   readonly asked: Latest<string | undefined>;
+  /** The phase of that request, if there is one. */
+  readonly phase: () => PauseRequest['phase'] | undefined;
   /** Waiting clients come first, so there is no regular round meanwhile. */
   readonly isPaused: () => boolean;
   readonly log: Log;
@@ -34,6 +37,9 @@ export interface ProxyRehearserOptions {
 
 /** The next round comes this soon after a change of the members, and after a failure. */
 const SOON: Milliseconds = 2_000;
+
+/** For how long a round that a switchover has asked for replaces the regular ones. */
+const STANDS_FOR = { inSwitchover: 60_000, afterwards: 7_000 } satisfies Record<string, Milliseconds>;
 
 /** How many of its clients a regular round imitates. */
 const SOME_CLIENTS = 2;
@@ -45,6 +51,7 @@ export class ProxyRehearser implements Service {
   readonly #options: ProxyRehearserOptions;
   readonly #clients: ClientTrials;
   #pace = proxyPace(1);
+  #answeredAt: Milliseconds = Number.NEGATIVE_INFINITY;
 
   constructor(options: ProxyRehearserOptions) {
     this.#options = options;
@@ -67,7 +74,7 @@ export class ProxyRehearser implements Service {
         if (this.state.value.failures.length > 0) dueAt = Math.min(dueAt, soon);
       } else if (monotonic() < dueAt)
         await anyChanged([verified, topology, asked], signal, dueAt - monotonic());
-      else if (isPaused()) dueAt = soon;
+      else if (isPaused() || this.#answerStands) dueAt = soon;
       else {
         await this.#round(SOME_CLIENTS, this.state.value.answers, signal);
         await this.#count(signal);
@@ -77,6 +84,12 @@ export class ProxyRehearser implements Service {
         dueAt = monotonic() + delay * (1 - random() / 5);
       }
     }
+  }
+
+  /** A switchover changes the members several times. A failure is still tried again soon. */
+  get #answerStands(): boolean {
+    const span = STANDS_FOR[this.#options.phase() === undefined ? 'afterwards' : 'inSwitchover'];
+    return this.state.value.failures.length === 0 && monotonic() - this.#answeredAt < span;
   }
 
   #targets(): readonly TrialTarget[] {
@@ -97,7 +110,7 @@ export class ProxyRehearser implements Service {
   }
 
   async #round(clients: number, answers: string | undefined, signal: AbortSignal): Promise<void> {
-    const { trials, log } = this.#options;
+    const { trials, phase, log } = this.#options;
     const targets = this.#targets();
     const primary = targets.find(({ isPrimary }) => isPrimary)?.address;
     const before = this.state.value;
@@ -107,8 +120,15 @@ export class ProxyRehearser implements Service {
       const ways =
         primary === undefined ? undefined : await trials.ways(primary, signal).catch(() => undefined);
       if (primary !== undefined && ways !== undefined) {
-        const found = [trials.own(primary, ways, signal), this.#clients.run(targets, ways, clients, signal)];
+        // After the move, the other members matter only as a way back.
+        const isAfterMove = answers !== before.answers && phase() === 'release' && failures.length === 0;
+        const tryMembers = async (): Promise<ProxyRehearsal['failures']> =>
+          isAfterMove && (await this.#clients.allPass(primary, ways, clients, signal))
+            ? []
+            : this.#clients.run(targets, ways, clients, signal);
+        const found = [trials.own(primary, ways, signal), tryMembers()];
         failures = (await Promise.all(found)).flat().slice(0, MOST_FAILURES);
+        if (answers !== before.answers) this.#answeredAt = monotonic();
       }
     } catch (error) {
       if (!signal.aborted) throw error;

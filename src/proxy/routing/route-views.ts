@@ -5,7 +5,7 @@ import { nextHealth, type ReplicaHealth } from '../../domain/replication/replica
 import { routeView, type ReplicaFallback, type RouteView } from '../../domain/routing/route-view.js';
 import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
 import { monotonic } from '../../util/time/clock.js';
-import type { Latest } from '../../util/tasks/latest.js';
+import { Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 
 export interface ReplicaRules {
@@ -26,6 +26,8 @@ export interface ReplicaRules {
 export class RouteViews {
   /** The standbys that this host cannot reach, whatever the topology says. See StandbyWatch. */
   readonly unreachable = new Set<Address>();
+  /** Set with each addition to `unreachable`. */
+  readonly lastLost = new Latest<Address | undefined>(undefined);
   readonly #topology: Latest<PublishedTopology | undefined>;
   readonly #rules: ReplicaRules;
   readonly #log: Log;

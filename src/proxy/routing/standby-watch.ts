@@ -8,7 +8,7 @@ import type { Chore } from '../../util/tasks/chores.js';
 import type { PoolSnapshot } from '../pools/pool-round.js';
 
 export interface StandbyWatchOptions {
-  readonly views: Pick<RouteViews, 'of' | 'unreachable'>;
+  readonly views: Pick<RouteViews, 'of' | 'unreachable' | 'lastLost'>;
   readonly primary: () => Address | undefined;
   /** Every PgBouncer of this host that can have readers. */
   readonly bouncers: readonly Bouncer[];
@@ -72,6 +72,7 @@ export class StandbyWatch implements Chore<PoolSnapshot> {
         log.info(events.standbyProbe, { address }, 'the host of this standby answers again');
     } else if (this.#answered.delete(address)) {
       views.unreachable.add(address);
+      views.lastLost.set(address);
       const text = 'the host of this standby does not answer, so pgcm sends its readers elsewhere';
       log.warn(events.standbyProbe, { address }, text);
       await cut(address, signal);

@@ -35,7 +35,7 @@ export class Latest<T> {
   }
 }
 
-type Changing = Pick<Latest<unknown>, 'onNext'>;
+export type Changing = Pick<Latest<unknown>, 'onNext'>;
 
 /** Waits up to `ms` milliseconds for any of these values to change. See Latest.changed. */
 export function anyChanged(

@@ -3,12 +3,15 @@ import { sleep } from '../time/deadline.js';
 import { backoffDelay, type Backoff } from '../time/retry.js';
 import { LogOnce } from './log-once.js';
 import type { WakeUp } from './wake-up.js';
+import type { WaitingClients } from './waiting-clients.js';
 
 export interface Schedule {
   /** The pause between two iterations. A function is asked before each pause. With undefined, only `wake` ends the pause. */
   readonly interval: Milliseconds | (() => Milliseconds | undefined);
   /** The pause before the first iteration. The default is `interval`. */
   readonly first?: Milliseconds | 'at once';
+  /** Each iteration gives way to these. */
+  readonly waitingClients?: Pick<WaitingClients, 'giveWay'> | undefined;
   /** Ends a pause early. */
   readonly wake?: WakeUp;
   /**
@@ -24,7 +27,7 @@ export interface Schedule {
 
 /** Runs `iterate` again and again, until the signal is aborted. Iterations never overlap, and none begins after the abort. */
 export async function periodically(
-  { interval, first, wake, onError, reportFrom = 1, backoff }: Schedule,
+  { interval, first, waitingClients, wake, onError, reportFrom = 1, backoff }: Schedule,
   signal: AbortSignal,
   iterate: () => Promise<unknown>,
 ): Promise<void> {
@@ -38,6 +41,7 @@ export async function periodically(
   const isExpected = (): boolean => signal.aborted || failures + 1 < reportFrom;
   for (let pause = first ?? next(); ; pause = next()) {
     if (pause !== 'at once') await (wake?.wait(pause, signal) ?? sleep(pause ?? Infinity, signal));
+    if (waitingClients !== undefined) await waitingClients.giveWay(signal);
     if (signal.aborted) return;
     if (onError === undefined) await iterate();
     else if ((await problems.attempt('iteration', iterate, report, isExpected)) === undefined) failures = 0;

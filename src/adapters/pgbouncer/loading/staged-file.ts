@@ -10,11 +10,12 @@ import { removeFile } from '../../../util/files/folders.js';
 import { LogOnce } from '../../../util/tasks/log-once.js';
 import type { Service } from '../../../util/tasks/service-group.js';
 import { WakeUp } from '../../../util/tasks/wake-up.js';
-import { runWithDeadline, sleep } from '../../../util/time/deadline.js';
+import { runWithDeadline } from '../../../util/time/deadline.js';
 import { writeConfigFile } from '../../templates/replace-file.js';
 import { BriefRead } from './brief-read.js';
 import type { IniWriter } from './ini-writer.js';
 import type { ConfigLoader, ConfigSource } from './config-loader.js';
+import type { WaitingClients } from '../../../util/tasks/waiting-clients.js';
 
 export interface Staging {
   /** A folder in memory. */
@@ -22,15 +23,8 @@ export interface Staging {
   /** The option pgbouncer-timeout. */
   readonly timeout: Limit;
   readonly log: Log;
-  /** Whether clients are paused or held. */
-  readonly isPaused?: () => boolean;
+  readonly waitingClients?: WaitingClients;
 }
-
-/** The clients that have waited for the new text get the processors first. */
-const SAVE_DELAY: Milliseconds = 50;
-
-/** While they are still paused, the delay is repeated, up to this total. */
-const LONGEST_SAVE_DELAY: Milliseconds = 500;
 
 const RETRY_INTERVAL: Milliseconds = 1_000;
 
@@ -100,10 +94,7 @@ export class StagedFile implements Service, ConfigSource, IniWriter {
       ));
     let isSettled = true;
     while ((await this.#due.wait(isSettled ? undefined : RETRY_INTERVAL, signal)) !== 'aborted') {
-      for (let waited = 0; waited < LONGEST_SAVE_DELAY; waited += SAVE_DELAY) {
-        await sleep(SAVE_DELAY, signal);
-        if (this.#staging.isPaused?.() !== true) break;
-      }
+      await this.#staging.waitingClients?.giveWay(signal);
       isSettled = await settle(signal);
     }
     if (!isSettled || this.#unsaved !== undefined) await settle(AbortSignal.timeout(RETRY_INTERVAL));

@@ -14,7 +14,8 @@ const INTERVAL_WHILE_PAUSING: Milliseconds = 100;
 /** How long a sample may delay the RESUME. */
 const TIMEOUT_BEFORE_RESUME: Milliseconds = 100;
 const TIMEOUT: Milliseconds = 1_000;
-const SHORTEST_INTERVAL_AFTER_RESUME: Milliseconds = 10;
+/** Each sample competes with the logins that the clients wait for. The result can be this much too short. */
+const SHORTEST_INTERVAL_AFTER_RESUME: Milliseconds = 30;
 const LONGEST_WATCH_AFTER_RESUME: Milliseconds = 30_000;
 
 /**

@@ -6,7 +6,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { withLinkedSignal } from '../../../util/time/deadline.js';
 import { backoffDelay, type Backoff } from '../../../util/time/retry.js';
-import { periodically } from '../../../util/tasks/periodically.js';
+import { periodically, type Schedule } from '../../../util/tasks/periodically.js';
 import { PauseEnder } from './archive-resume.js';
 import { checkHistories, relieveArchiver, type Stuck } from './archive-upkeep.js';
 import { keepForks } from '../wal/forks.js';
@@ -35,6 +35,7 @@ export class ArchiveKeeper implements ArchiveKeeping {
   readonly #room: WalRoom;
   /** The running steps that may change the data directory. */
   readonly #steps = new Map<AbortController, Promise<unknown>>();
+  #waitingClients: Schedule['waitingClients'];
   #note: Note | undefined;
   #operations = 0;
   #restsUntil: Milliseconds = 0;
@@ -48,7 +49,13 @@ export class ArchiveKeeper implements ArchiveKeeping {
     this.#room = new WalRoom(options, (permit) => this.#record('its full disk', permit));
   }
 
-  async run(standing: Standing, signal: AbortSignal, note?: Note): Promise<void> {
+  async run(
+    standing: Standing,
+    signal: AbortSignal,
+    note?: Note,
+    waitingClients?: Schedule['waitingClients'],
+  ): Promise<void> {
+    this.#waitingClients = waitingClients;
     this.#note = note;
     const ender = new PauseEnder(this.#options);
     const archiver = new SpoolArchiver(this.#options);
@@ -150,6 +157,10 @@ export class ArchiveKeeper implements ArchiveKeeping {
       this.#log.warn(events.postgresWarning, { error }, `pgcm could not ${what}, and keeps trying`);
     // A single failure is normal: PostgreSQL may have just been stopped.
     const schedule = { interval: () => untilBeat(pause), onError, reportFrom: 2, backoff: RETRY };
-    await periodically(schedule, signal, async () => (pause = (await task()) ? 0 : interval));
+    await periodically(
+      { ...schedule, waitingClients: this.#waitingClients },
+      signal,
+      async () => (pause = (await task()) ? 0 : interval),
+    );
   }
 }

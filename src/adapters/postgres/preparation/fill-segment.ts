@@ -19,7 +19,9 @@ const LEAST_PIECE_BYTES = 16 * 1_024;
 
 /** The clients get room for the WAL of this time, because the pause has not begun. If they need more, all is in vain. */
 const UNTIL_PAUSE: Milliseconds = 300;
-const LEAST_ROOM_BYTES = 256 * 1_024;
+
+/** After a checkpoint, clients write whole pages in bursts that a short sample misses. A small segment keeps a quarter. */
+const leastRoom = (segmentBytes: number): number => Math.min(1_536 * 1_024, segmentBytes / 4);
 
 /** How long to watch the clients before the first estimate of their WAL. */
 const SAMPLE_TIME: Milliseconds = 20;
@@ -52,7 +54,7 @@ export async function fillSegment(
   for (let written = 0; ;) {
     const position = Number((await connection.query(`SELECT ${POSITION}`))[0]?.['position']);
     const ofClients = position - first.position - written * WITH_HEADERS;
-    const needed = Math.max(LEAST_ROOM_BYTES, (ofClients * UNTIL_PAUSE) / (monotonic() - began));
+    const needed = Math.max(leastRoom(size), (ofClients * UNTIL_PAUSE) / (monotonic() - began));
     const room = extent === 'most' ? size * (1 - MOST) : needed;
     // Nobody can tell in which part of a segment such busy clients will stop.
     if (room > size / 2) return;

@@ -1,4 +1,6 @@
-import { readFile } from 'node:fs/promises';
+import { readFile, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { ifExists } from '../../../util/files/if-exists.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { until } from '../../../util/time/until.js';
@@ -13,7 +15,6 @@ import {
   sendSignal,
   type DataProcess,
 } from './processes.js';
-import { sleep } from '../../../util/time/deadline.js';
 import { effortOf } from '../../../util/effort.js';
 import { Stalled, whileAdvancing } from '../../../util/time/advancing.js';
 import { workersOf } from '../client/disk-work.js';
@@ -60,13 +61,8 @@ export async function stop(
 /** After the shutdown checkpoint, the archiver gets this long. pgcm archives the rest after the next start. */
 const ARCHIVER_LIMIT: Milliseconds = 2_000;
 
-/** After its shutdown, the old primary starts no program for this long. Its PgBouncer and its etcd member have work. */
-const PROMOTION_TIME: Milliseconds = 150;
-
 /** Walsenders that may be terminated. */
 export interface Senders {
-  /** Whether a standby is promoted as soon as its stream ends. */
-  readonly hasSuccessor: boolean;
   /** These get a quarter of the time limit to finish. */
   readonly others: readonly DataProcess[];
   /** Their consumers continue on the new primary, so there is no reason to wait for them. */
@@ -83,6 +79,7 @@ export async function stopWithin(
   limit: Milliseconds,
   senders: Senders,
   signal: AbortSignal,
+  giveWay?: () => Promise<void>,
 ): Promise<boolean> {
   const { dataDirectory, binDir, local } = options;
   const postmaster = await findPostmaster(dataDirectory);
@@ -95,13 +92,15 @@ export async function stopWithin(
     // After a SIGTERM, a walsender sends an error message. If its socket is full, only another SIGTERM ends that.
     while (isAlive(postmaster) && monotonic() < end) {
       terminate(senders.others);
-      await untilGone(postmaster, Math.min(SIGNAL_INTERVAL, end - monotonic()), signal);
+      await untilGone(postmaster, Math.min(SIGNAL_INTERVAL, end - monotonic()), signal, undefined, every);
     }
-    if (senders.hasSuccessor && !isAlive(postmaster)) await sleep(PROMOTION_TIME, signal);
+    // A postmaster that was killed leaves this file, and children that must be killed at once.
+    if ((await ifExists(stat(join(dataDirectory, 'postmaster.pid')))) === undefined) await giveWay?.();
   }
   const { state } = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
   const isClean = state === 'shut down';
-  if (postmaster !== undefined && isClean) await untilGone(postmaster, ARCHIVER_LIMIT, signal);
+  if (postmaster !== undefined && isClean)
+    await untilGone(postmaster, ARCHIVER_LIMIT, signal, undefined, SIGNAL_INTERVAL);
   await stop(options, 'immediate', signal);
   return isClean;
 }

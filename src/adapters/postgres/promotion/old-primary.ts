@@ -22,7 +22,7 @@ const CLOSE = { min: 100, max: 1_000 } satisfies Record<string, Milliseconds>;
 
 const MAX_POLL_INTERVAL: Milliseconds = 100;
 
-const NO_SENDERS: Senders = { hasSuccessor: false, others: [], copied: [] };
+const NO_SENDERS: Senders = { others: [], copied: [] };
 
 /** The last steps of the local PostgreSQL as the primary. See `OldPrimary`. */
 export class LocalOldPrimary implements OldPrimary {
@@ -82,19 +82,18 @@ export class LocalOldPrimary implements OldPrimary {
       signal,
     );
     this.#senders = {
-      hasSuccessor: true,
       others: processesIn(row?.['others']),
       copied: processesIn(row?.['copied']),
     };
     this.#archivers = processesIn(row?.['archivers']);
   }
 
-  shutDown(limit: Milliseconds, signal: AbortSignal): Promise<boolean> {
+  shutDown(limit: Milliseconds, signal: AbortSignal, giveWay?: () => Promise<void>): Promise<boolean> {
     const senders = this.#senders;
     this.#senders = NO_SENDERS;
     this.#onStop();
     for (const archiver of this.#archivers.filter(isAlive)) yieldProcessor(archiver);
-    return stopWithin(this.#options, limit, senders, signal);
+    return stopWithin(this.#options, limit, senders, signal, giveWay);
   }
 }
 

@@ -14,12 +14,10 @@ import { attemptOf, type Pausing, type SwitchoverContext } from '../context.js';
 import { all, retryRequest, mandateOf, secondsSince } from '../nodes.js';
 import type { Undo } from '../pipeline.js';
 import { unmigrate } from './unmigrate.js';
+import { LONGEST_HOLD_BACK } from '../../../util/tasks/waiting-clients.js';
 
 /** The timeout for asking one node whether it accepts writes. */
 const PROBE_TIMEOUT: Milliseconds = 1_000;
-
-/** How long proxies that resume by themselves are left alone. A new request would interrupt them. */
-const HEAD_START: Milliseconds = 300;
 
 /** Resumes the paused clients. After a successful move, they continue at the new primary. */
 export const release: Undo<SwitchoverContext> = {
@@ -29,7 +27,7 @@ export const release: Undo<SwitchoverContext> = {
   // The timeout is the sum of:
   // - resumeTimeout, for the PgBouncers to resume their clients
   // - 1 s, for the proxies to answer
-  // - 2 * PROBE_TIMEOUT, to probe all nodes twice after a failed move
+  // - 2 * PROBE_TIMEOUT, to probe all nodes twice after a failed move, or to let the proxies resume by themselves
   // - moveTimeout, to cancel a failed move
   timeout: ({ options }) =>
     extendedBy(options.resumeTimeout, 2 * PROBE_TIMEOUT + 1_000 + spanOf(options.moveTimeout)),
@@ -165,8 +163,11 @@ async function releaseProxies(
     timeout: spanOf(options.pauseTimeout),
     attempt: attemptOf(context),
   };
+  // A new request would interrupt the proxies, so it waits for as long as their clients do.
   if (resumeByThemselves(context))
-    await untilProxiesRun(context, request.release, withTimeout(signal, HEAD_START)).catch(() => undefined);
+    await untilProxiesRun(context, request.release, withTimeout(signal, LONGEST_HOLD_BACK)).catch(
+      () => undefined,
+    );
   await retryRequest(signal, () => requests.write(request, held, signal));
   await untilProxiesRun(context, request.release, signal);
 }

@@ -111,8 +111,17 @@ const status = await runProgram('bench', async (signal) => {
   if (bench === 'overview') {
     const losses = wholeNumber('losses', values.losses ?? String(runs), 0);
     const otherLosses = wholeNumber('other-losses', values['other-losses'] ?? '3', 0);
-    printReport(await benchOverview({ ...conditions, runs, losses, otherLosses, against: values.against }));
-    return 0;
+    const crowdRuns = wholeNumber('crowd-runs', values['crowd-runs'] ?? String(runs), 0);
+    const report = await benchOverview({
+      ...conditions,
+      runs,
+      crowdRuns,
+      losses,
+      otherLosses,
+      against: values.against,
+    });
+    printReport(report);
+    return report.failures.length === 0 ? 0 : 1;
   }
   if (bench === 'peers' || bench === 'restart') {
     const names = contenders.map((contender) => contender.name);

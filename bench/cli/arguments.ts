@@ -27,6 +27,8 @@ const options = {
   rate: { type: 'string' },
   'other-losses': { type: 'string' },
   losses: { type: 'string' },
+  'crowd-runs': { type: 'string' },
+  'equal-priority': { type: 'boolean', default: false },
   against: { type: 'string' },
   backups: { type: 'boolean', default: false },
   block: { type: 'string' },
@@ -63,6 +65,8 @@ const onlyFor: readonly (readonly [Option, readonly string[]])[] = [
   ['rate', ['switchover', 'loss', 'peers', 'restart', 'overview']],
   ['other-losses', ['overview']],
   ['losses', ['overview']],
+  ['crowd-runs', ['overview']],
+  ['equal-priority', ['switchover']],
   ['block', ['switchover', 'loss', 'idle']],
   ['against', ['switchover', 'loss', 'idle', 'overview']],
   ['backups', ['switchover', 'loss', 'idle']],
@@ -73,6 +77,8 @@ const exclusive: readonly (readonly Option[])[] = [
   ['pgbench', 'proxies', 'busy', 'report', 'recycled', 'cold'],
   ['pgbench', 'proxies', 'busy', 'delay', 'cold'],
   ['delay', 'backups'],
+  ['equal-priority', 'delay'],
+  ['equal-priority', 'pgbench', 'proxies', 'busy', 'recycled', 'cold'],
   ['flush', 'disks', 'delay', 'proxies', 'cold'],
   ['cold', 'name'],
   ['cold', 'tables'],
@@ -103,7 +109,9 @@ export function readOptions(args: readonly string[]): Arguments {
   }
   if (isGiven('block') && !isGiven('against') && !values.backups)
     throw new UsageError('--block needs --against or --backups (see --help)');
-  const needsNative = (['busy', 'backups', 'recycled', 'cold', 'flush', 'disks'] as const).find(isGiven);
+  const needsNative = (
+    ['busy', 'backups', 'recycled', 'cold', 'flush', 'disks', 'equal-priority'] as const
+  ).find(isGiven);
   if (needsNative !== undefined && (values.cluster ?? 'native') !== 'native')
     throw new UsageError(`--${needsNative} needs a native cluster (see --help)`);
   return { values, positionals };

@@ -7,7 +7,8 @@ Measures a cluster on this machine. Progress goes to stderr. The last line on st
 
 Benchmarks
   overview    The main table of docs/reference/benchmarks.md: switchovers and power losses with pgcm, PostgreSQL alone
-              and Patroni, on the same disks and with the same writes.
+              and Patroni, on the same disks and with the same writes. pgcm's switchovers take turns: as installed, and
+              as with --equal-priority. If a row fails, the others are still measured, and the exit status is 1.
   switchover  How long must clients wait while \`pgcm failover\` moves the primary?
   loss        How long must clients wait when the primary or its synchronous standby fails?
   peers       How long must clients wait with pgcm, with Patroni, and with pg_auto_failover? Also prints a table in
@@ -70,6 +71,8 @@ Options of \`switchover\`, \`loss\`, \`peers\` and \`overview\`
 
 Options of \`overview\`
   --against COMMIT    also measure this commit, between the two halves of this checkout's runs
+  --crowd-runs N      number of switchovers with pgcm as installed, and with Patroni, in which awkward clients work too.
+                      They cancel statements and reach connection limits, for example (as --runs)
   --losses N          number of power losses with this checkout (as --runs)
   --other-losses N    number of power losses with Patroni, with COMMIT, and with the silence-timeout for clouds (3)
   --flush TIME        as with \`peers\`
@@ -77,6 +80,8 @@ Options of \`overview\`
 Options of \`switchover\`
   --before SECONDS    how long the clients write before each switchover (3; with --pgbench: 10, --busy: 6, --against: 1)
   --after SECONDS     how long they write after it (3; with --pgbench: 10, --busy: 5, --against: 1)
+  --equal-priority    take the raised priority from pgcm's daemons and etcd. On one machine, it starves the other hosts.
+                      Only in a native cluster, and not with --busy, --recycled, --cold, --delay, --pgbench or --proxies.
   --busy              run pgbench at full speed, with eager autovacuum. Only in a native cluster. The report contains:
           repairs             how often a member needed pg_rewind or a copy
           unprotected_ms      time after the promotion in which no standby may be promoted

@@ -10,6 +10,7 @@ import { compare, compareBackups } from '../common/compare.js';
 import { delayed } from '../switchover/delayed.js';
 import { faultNames } from '../loss/faults.js';
 import { idleBenchmark } from '../idle/idle.js';
+import { withEqualPriority } from '../installed/priority.js';
 import { longReportBenchmark } from '../switchover/long-report.js';
 import { lossBenchmark } from '../loss/loss.js';
 import { milliseconds, oneOf, wholeNumber } from './program.js';
@@ -68,7 +69,8 @@ export function benchOnPlayground(bench: Name, values: Values, output: Output): 
       benchCold(playground, options),
     );
   }
-  const plain = chooseBenchmark(bench, values, output);
+  const chosen = chooseBenchmark(bench, values, output);
+  const plain = values['equal-priority'] ? withEqualPriority(chosen) : chosen;
   const benchmark: Benchmark<unknown, object> =
     values.delay === undefined ? plain : delayed(plain, milliseconds('delay', values.delay));
   const runsPerBlock = wholeNumber('block', values.block ?? (isIdle ? '1' : '5'), 1);

@@ -69,3 +69,6 @@ export const clientKinds = {
 } satisfies Record<string, ClientKind>;
 
 export type KindName = keyof typeof clientKinds;
+
+/** PgBouncer 1.18 fails these clients. See docs/connect.md. */
+export const NEED_NEW_PGBOUNCER: readonly KindName[] = ['prepares'];

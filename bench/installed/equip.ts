@@ -18,7 +18,7 @@ export async function equip(hosts: Hosts): Promise<string> {
   const prepare = `set -e; mkdir -p ${PROGRAMS} ${TLS}; echo '{"type": "module"}' >/opt/pgcm/package.json
     ln -sf /usr/lib/pgcm/bin/node /usr/local/bin/node; command -v etcdctl || apt-get install --yes etcd-client`;
   await hosts.check(clientHost, prepare, { timeoutMs: 300_000 });
-  for (const name of ['load-main', 'prober-main', 'handover-main'])
+  for (const name of ['load-main', 'prober-main', 'handover-main', 'crowd-main'])
     await copyProgram(hosts, name, clientHost, `${PROGRAMS}/${name}.js`);
   // Only the certificate of a database host may watch every key, and move etcd's leader.
   for (const file of ['ca.crt', 'host.crt', 'host.key']) {

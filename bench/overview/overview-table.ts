@@ -7,6 +7,8 @@ import { line, seconds } from '../peers/table.js';
 export interface OverviewRow extends Partial<MeasuredFigures> {
   readonly event: 'switchover' | 'loss';
   readonly title: string;
+  /** The sum over all clients and all runs. */
+  readonly errors_total?: number;
 }
 
 const captions = { switchover: '**a switchover**', loss: '**a power loss**' } as const;
@@ -16,7 +18,8 @@ const columns = [
   'total wait',
   'second stall',
   'last client after the first',
-  'errors',
+  'most errors of one client',
+  'all errors',
   'lost',
 ];
 
@@ -26,21 +29,22 @@ export function overviewTable(rows: readonly OverviewRow[]): string[] {
     line(['---', ...columns.map(() => '---:')]),
     ...Object.entries(captions).flatMap(([event, caption]) => [
       line([caption, ...columns.map(() => '')]),
-      ...rows.filter((row) => row.event === event).map((row) => line(cellsOf(row))),
+      ...rows.filter((row) => row.event === event).map(overviewLine),
     ]),
   ];
 }
 
-function cellsOf(row: OverviewRow): string[] {
+export function overviewLine(row: OverviewRow): string {
   const times = [row.client_wait_ms, row.total_wait_ms, row.second_stall_ms, row.last_client_ms];
   const cells = [
     row.title,
     row.runs,
     ...times.map((time) => time && withRange(time)),
     row.errors_per_client_max,
+    row.errors_total,
     row.lost,
   ];
-  return cells.map((cell) => String(cell ?? ''));
+  return line(cells.map((cell) => String(cell ?? '')));
 }
 
 function withRange({ min, median, max }: Spread): string {

@@ -1,9 +1,13 @@
 /** `bench overview`: switchovers and power losses with pgcm, PostgreSQL alone and Patroni, in one run. */
 import type { Playground } from '../../playground/client.js';
+import { messageOf } from '../../playground/errors.js';
 import { configure } from '../cluster/cluster.js';
+import { runNumbers } from '../common/benchmark.js';
 import { sharedBuffers } from '../common/hardware.js';
 import { spread } from '../common/measure.js';
 import { hashOf } from '../common/other-build.js';
+import { withCrowdSite } from '../crowd/on-playground.js';
+import { atEqualPriority } from '../installed/priority.js';
 import { setupOf } from '../peers/contenders.js';
 import {
   measureRun,
@@ -15,11 +19,13 @@ import {
 import { versionsOf } from '../peers/versions.js';
 import { plainHandovers } from '../switchover/plain-handover.js';
 import { checkDisk, type DiskFigures } from './disk-check.js';
-import { overviewTable, type OverviewRow } from './overview-table.js';
+import { overviewLine, overviewTable, type OverviewRow } from './overview-table.js';
 
 export interface OverviewOptions extends ContenderOptions {
   /** The number of switchovers in each row. */
   readonly runs: number;
+  /** The number of switchovers in each row with awkward clients. */
+  readonly crowdRuns: number;
   /** The number of this checkout's power losses. */
   readonly losses: number;
   /** The number of power losses in the other rows, where most of the time is a timeout. */
@@ -34,6 +40,8 @@ export interface OverviewReport {
   readonly disk: DiskFigures | undefined;
   readonly versions: Readonly<Record<string, Readonly<Record<string, string>>>>;
   readonly rows: readonly OverviewRow[];
+  /** Why rows are missing, or have too few runs. */
+  readonly failures: readonly string[];
 }
 
 type Event = OverviewRow['event'];
@@ -41,6 +49,8 @@ type Setup = ReturnType<typeof setupOf>;
 
 /** What docs/concepts.md advises for hosts that a cloud provider may pause. */
 const cloudSilence = '10s';
+
+const ALONE = 'PostgreSQL alone';
 
 const pgcm = setupOf('pgcm_native');
 const pausedPatroni = setupOf('patroni_paused_pgbouncer');
@@ -54,7 +64,7 @@ export async function benchOverview(options: OverviewOptions): Promise<OverviewR
   // The other commit runs between two halves of this checkout, so a machine that changes its speed favours neither.
   const early = commit === undefined ? 0 : Math.floor(runs / 2);
   try {
-    if (early > 0) await overview.measureCheckout({ runs: early, losses: 0, otherLosses: 0 });
+    if (early > 0) await overview.measureCheckout({ runs: early, crowdRuns: 0, losses: 0, otherLosses: 0 });
     if (commit !== undefined) await overview.measureCommit(commit);
     await overview.measureCheckout({ ...options, runs: runs - early });
     await overview.measurePatroni();
@@ -73,20 +83,25 @@ class Overview {
   };
   readonly #handovers: number[] = [];
   readonly #versions: Record<string, Readonly<Record<string, string>>> = {};
+  readonly #failures: string[] = [];
   #disk: DiskFigures | undefined;
 
   constructor(private readonly options: OverviewOptions) {}
 
   measureCheckout({
     runs,
+    crowdRuns,
     losses,
     otherLosses,
-  }: Pick<OverviewOptions, 'runs' | 'losses' | 'otherLosses'>): Promise<void> {
-    return withContender(pgcm.contender, this.options, async (playground) => {
-      this.#disk = await checkDisk(playground);
-      this.options.print(`the disk: ${JSON.stringify(this.#disk)}`);
-      this.#handovers.push(...(await plainHandovers(playground, runs, this.options)));
-      await this.#measure(playground, pgcm, 'switchover', runs);
+  }: Pick<OverviewOptions, 'runs' | 'crowdRuns' | 'losses' | 'otherLosses'>): Promise<void> {
+    return this.#onCluster(pgcm, undefined, async (playground) => {
+      await this.#attempt(ALONE, async () => {
+        this.#disk = await checkDisk(playground);
+        this.options.print(`the disk: ${JSON.stringify(this.#disk)}`);
+        this.#handovers.push(...(await plainHandovers(playground, runs, this.options)));
+      });
+      await this.#measurePriorities(playground, runs, pgcm.method.title);
+      await this.#measureCrowd(playground, pgcm, crowdRuns);
       await this.#measure(playground, pgcm, 'loss', losses);
       if (otherLosses === 0) return;
       await configure(playground, { 'silence-timeout': cloudSilence });
@@ -96,50 +111,122 @@ class Overview {
 
   measureCommit(commit: string): Promise<void> {
     const title = `pgcm at commit ${commit.slice(0, 8)}`;
-    return withContender(pgcm.contender, { ...this.options, commit }, async (playground) => {
-      await this.#measure(playground, pgcm, 'switchover', this.options.runs, title);
+    return this.#onCluster(pgcm, commit, async (playground) => {
+      await this.#measurePriorities(playground, this.options.runs, title);
       await this.#measure(playground, pgcm, 'loss', this.options.otherLosses, title);
     });
   }
 
   measurePatroni(): Promise<void> {
-    return withContender(pausedPatroni.contender, this.options, async (playground) => {
-      await this.#measure(playground, pausedPatroni, 'switchover', this.options.runs);
-      await this.#measure(playground, multiHostPatroni, 'loss', this.options.otherLosses);
+    const { runs, crowdRuns, otherLosses, signal } = this.options;
+    return this.#onCluster(pausedPatroni, undefined, async (playground) => {
+      await this.#measure(playground, pausedPatroni, 'switchover', runs);
+      await this.#measureCrowd(playground, pausedPatroni, crowdRuns);
+      if (otherLosses === 0) return;
+      await multiHostPatroni.method.prepare?.(playground, signal);
+      await this.#measure(playground, multiHostPatroni, 'loss', otherLosses);
     });
   }
 
   report(): OverviewReport {
     const rowsOf = (event: Event): OverviewRow[] =>
-      [...this.#runs[event]].map(([title, runs]) => ({ event, title, ...summariseRuns(runs) }));
+      [...this.#runs[event]].map(([title, runs]) => rowOf(event, title, runs));
     const runs = this.#handovers.length;
     const alone: OverviewRow[] =
       runs === 0
         ? []
-        : [{ event: 'switchover', title: 'PostgreSQL alone', runs, client_wait_ms: spread(this.#handovers) }];
+        : [{ event: 'switchover', title: ALONE, runs, client_wait_ms: spread(this.#handovers) }];
     return {
       bench: 'overview',
       shared_buffers: sharedBuffers,
       disk: this.#disk,
       versions: this.#versions,
       rows: [...rowsOf('switchover'), ...alone, ...rowsOf('loss')],
+      failures: this.#failures,
     };
+  }
+
+  #onCluster(
+    { contender, method }: Setup,
+    commit: string | undefined,
+    work: (playground: Playground) => Promise<void>,
+  ): Promise<void> {
+    return this.#attempt(commit ?? contender.name, () =>
+      withContender(contender, { ...this.options, commit }, async (playground) => {
+        this.#versions[contender.name] ??= await versionsOf(playground, contender.packages);
+        await method.prepare?.(playground, this.options.signal);
+        await work(playground);
+      }),
+    );
+  }
+
+  /** Rows can be compared only within one run, so a failure does not keep the others from being measured. */
+  async #attempt(what: string, work: () => Promise<void>): Promise<void> {
+    try {
+      await work();
+    } catch (error) {
+      if (this.options.signal.aborted) throw error;
+      this.#failures.push(`${what}: ${messageOf(error)}`);
+      this.options.print(`FAILED: ${what}: ${messageOf(error)}`);
+    }
+  }
+
+  /** The order is A B B A, so that each priority meets both directions of the move. */
+  async #measurePriorities(playground: Playground, runs: number, title: string): Promise<void> {
+    const once = (how: string): Promise<void> =>
+      this.#measureOnce(playground, pgcm, { event: 'switchover' }, `${title}, ${how}`);
+    const turns = [
+      () => once('as installed'),
+      () => atEqualPriority(playground, () => once('at equal priority')),
+    ];
+    for (const number of runNumbers(runs))
+      for (const turn of number % 2 === 1 ? turns : turns.toReversed()) await turn();
+  }
+
+  async #measureCrowd(playground: Playground, setup: Setup, runs: number): Promise<void> {
+    if (runs === 0) return;
+    const title = `${setup.method.title}, with awkward clients`;
+    await this.#attempt(title, () =>
+      withCrowdSite(playground, this.options.signal, async () => {
+        for (const crowdSeed of runNumbers(runs))
+          await this.#measureOnce(playground, setup, { event: 'switchover', crowdSeed }, title);
+      }),
+    );
   }
 
   async #measure(
     playground: Playground,
-    { contender, method }: Setup,
+    setup: Setup,
     event: Event,
     count: number,
-    title: string = method.title,
+    title: string = setup.method.title,
   ): Promise<void> {
-    this.#versions[contender.name] ??= await versionsOf(playground, contender.packages);
-    await method.prepare?.(playground, this.options.signal);
-    for (let done = 0; done < count; done++) {
-      const earlier = this.#runs[event].get(title) ?? [];
-      const label = `${title}, ${event} ${earlier.length + 1}`;
-      const run = await measureRun(playground, contender, method, { ...this.options, event }, label);
-      this.#runs[event].set(title, [...earlier, run]);
-    }
+    for (let done = 0; done < count; done++) await this.#measureOnce(playground, setup, { event }, title);
   }
+
+  async #measureOnce(
+    playground: Playground,
+    { contender, method }: Setup,
+    how: { readonly event: Event; readonly crowdSeed?: number },
+    title: string,
+  ): Promise<void> {
+    const { event } = how;
+    const earlier = this.#runs[event].get(title) ?? [];
+    const label = `${title}, ${event} ${earlier.length + 1}`;
+    const runs = [
+      ...earlier,
+      await measureRun(playground, contender, method, { ...this.options, ...how }, label),
+    ];
+    this.#runs[event].set(title, runs);
+    this.options.print(`  so far: ${overviewLine(rowOf(event, title, runs))}`);
+  }
+}
+
+function rowOf(event: Event, title: string, runs: readonly MeasuredRun[]): OverviewRow {
+  return {
+    event,
+    title,
+    ...summariseRuns(runs),
+    errors_total: runs.reduce((sum, { errors }) => sum + errors, 0),
+  };
 }

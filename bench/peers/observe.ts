@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../../playground/client.js';
 import type { HostStatus } from '../../playground/protocol.js';
 import { machineClock } from '../common/clock.js';
+import { startCrowd } from '../crowd/on-playground.js';
 import type { InsideProgram } from '../load/inside-program.js';
 import { answeredSince } from '../loss/lose.js';
 import type { LoadRecord, Target } from '../load/records.js';
@@ -25,12 +26,15 @@ export interface Observation extends ClientsView {
   readonly targets: readonly Target[];
   /** The row ids that exist on the new primary. */
   readonly present: ReadonlySet<number>;
+  readonly crowd?: ClientsView | undefined;
 }
 
 export interface ObserveOptions {
   readonly event: PeerEvent;
   readonly clients: number;
   readonly workload: Workload;
+  /** With a seed, the awkward crowd works beside the clients. It needs `withCrowdSite`. */
+  readonly crowdSeed?: number;
   readonly print: (line: string) => void;
   readonly signal: AbortSignal;
 }
@@ -59,8 +63,11 @@ export async function observe(
   // Some clients choose the host themselves, as libpq can. Their host list includes the host that will lose power.
   const targets = method.targets(method.choosesHost === true ? hosts : staying, clients);
   const load = await startLoad(playground, targets, options.workload);
+  let crowd: InsideProgram<LoadRecord> | undefined;
   try {
     await load.reached('started', signal);
+    if (options.crowdSeed !== undefined) crowd = await startCrowd(playground, options.crowdSeed);
+    await crowd?.reached('started', signal);
     await delay(leadMs, undefined, { signal });
     const eventTime = machineClock();
     if (event === 'loss') await playground.kill(from.name);
@@ -72,13 +79,17 @@ export async function observe(
     await waitForClients(load, clients, signal);
     await delay(leadMs, undefined, { signal });
     await waitUntilProtected(playground, options);
-    const view = await stopLoad(load);
+    const [view, ofCrowd] = await Promise.all([stopLoad(load), crowd && stopLoad(crowd)]);
     const to = await primaryOf(playground);
     if (to.name === from.name && event !== 'restart')
       throw new Error(`${contender.name}: ${from.name} is still the primary`);
-    return { ...{ from, to, eventTime, targets, ...view }, present: await idsOnNode(playground, to.name) };
+    return {
+      ...{ from, to, eventTime, targets, ...view, crowd: ofCrowd },
+      present: await idsOnNode(playground, to.name),
+    };
   } finally {
     load.kill();
+    crowd?.kill();
   }
 }
 

@@ -1,6 +1,6 @@
 #!/bin/sh
 # A PgBouncer in front of Patroni, with TLS and SCRAM on both sides. Runs as postgres on the application host.
-# Usage: paused-bouncer.sh start ADDRESS
+# Usage: paused-bouncer.sh start ADDRESS USERS POOLS   (further lines for its files; @HOST@ stands for the primary)
 #        paused-bouncer.sh move LEADER ADDRESS CANDIDATE ADDRESS
 set -eu
 mkdir -p /tmp/paused-bouncer
@@ -13,6 +13,7 @@ configure() {
     cat >pgbouncer.ini <<END
 [databases]
 app = host=$1 port=5432
+$(sed "s/@HOST@/$1/" pools)
 [pgbouncer]
 listen_addr = *
 unix_socket_dir = $PWD
@@ -21,6 +22,7 @@ pidfile = $PWD/pid
 auth_type = scram-sha-256
 auth_file = $PWD/users
 pool_mode = transaction
+max_client_conn = 500
 ignore_startup_parameters = extra_float_digits
 server_login_retry = 0.1
 server_tls_sslmode = require
@@ -33,6 +35,8 @@ END
 if [ "$1" = start ]; then
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -subj /CN=app01 -out crt
     printf '"app" "%s"\n' "$(ask "$2" -c "select rolpassword from pg_authid where rolname = 'app'")" >users
+    printf '%s\n' "$3" >>users
+    printf '%s\n' "$4" >pools
     configure "$2"
     exec /usr/sbin/pgbouncer --daemon "$PWD/pgbouncer.ini"
 fi

@@ -3,6 +3,7 @@ import type { Playground } from '../../playground/client.js';
 import { shellWord } from '../../src/util/text/shell-word.js';
 import { shell } from '../backup/backups.js';
 import { sql } from '../cluster/cluster.js';
+import { CROWD_USERS, crowdPools } from '../crowd/site.js';
 import { ofKind, type ConnectionMethod } from './contender.js';
 import { primaryOf } from '../cluster/replication.js';
 
@@ -16,7 +17,8 @@ export function behindPausedBouncer(
     title: 'Patroni, shorter timeouts, PgBouncer paused by a script',
     prepare: async (playground, signal) => {
       await tune(playground, signal);
-      await script(playground, 'start', (await primaryOf(playground)).address);
+      const { address } = await primaryOf(playground);
+      await script(playground, 'start', address, CROWD_USERS, crowdPools('@HOST@').join('\n'));
     },
     move: async (playground, { name, address }) => {
       const target = (await sql(playground, name, SYNCHRONOUS)).trim().split(' ');

@@ -4,8 +4,9 @@ import type { Playground } from '../../playground/client.js';
 import { withPlayground, type PlaygroundChoice } from '../cluster/with-playground.js';
 import { distinctFailures } from '../common/figures.js';
 import { flushMsOf, fullSpeed, type DiskSpeed } from '../common/hardware.js';
-import type { Spread } from '../common/measure.js';
+import { mostPerClient, type Spread } from '../common/measure.js';
 import { describeWaits, summariseWaits, waitsOf, type Waits } from '../common/waits.js';
+import { countErrors } from '../crowd/crowd.js';
 import { setSpeed } from '../installed/slow-disks.js';
 import { rateWarnings } from '../load/under-load.js';
 import { Refused, type ConnectionMethod, type Contender } from './contender.js';
@@ -70,13 +71,37 @@ export async function measureRun(
   if (speed !== undefined) await setSpeed(playground, speed);
   const seen = await observeWithRetries(playground, contender, method, options);
   if (speed !== undefined) await setSpeed(playground, fullSpeed);
-  const run = { ...peerRun(seen), waits: waitsOf(seen, seen.eventTime) };
+  const run = measuredRun(seen);
   print(`${title}: ${seen.from.name} -> ${seen.to.name}: ${describeRun(run)}`);
   const warnings = rateWarnings(run.rate, flushMsOf(speed), options.workload);
-  for (const line of [describeWaits(run.waits), ...distinctFailures(seen), ...warnings]) print(`  ${line}`);
+  const errors = [...distinctFailures(seen), ...countErrors(seen.crowd?.failures ?? [])];
+  for (const line of [describeWaits(run.waits), ...errors, ...warnings]) print(`  ${line}`);
   if (event === 'loss') await contender.restore(playground, seen.from, seen.to, signal);
   else await contender.settle(playground, signal);
   return run;
+}
+
+/** With a crowd, the longest wait, the total wait and the errors cover its clients too. */
+export function measuredRun(seen: Observation): MeasuredRun {
+  const { crowd, eventTime } = seen;
+  const run = { ...peerRun(seen), waits: waitsOf(seen, eventTime) };
+  if (crowd === undefined) return run;
+  const failures = crowd.failures.filter(({ done }) => done > eventTime);
+  // These clients rest after an error, which is no wait. After the window, they only prove themselves once more.
+  const answers = [...crowd.acks, ...failures]
+    .filter(({ sent }) => sent < crowd.window.to)
+    .map(({ client, sent, done }) => ({ kind: 'ack' as const, id: 0, client, sent, done }));
+  const waits = waitsOf({ ...crowd, acks: answers, failures: [] }, eventTime);
+  return {
+    ...run,
+    errors: run.errors + failures.length,
+    errorsPerClient: Math.max(run.errorsPerClient, mostPerClient(failures)),
+    waits: {
+      ...run.waits,
+      client_wait_ms: Math.max(run.waits.client_wait_ms, waits.client_wait_ms),
+      total_wait_ms: Math.max(run.waits.total_wait_ms, waits.total_wait_ms),
+    },
+  };
 }
 
 export function summariseRuns(runs: readonly MeasuredRun[]): MeasuredFigures {

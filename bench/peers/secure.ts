@@ -6,7 +6,7 @@ import { requireSizedBuffers, sql } from '../cluster/cluster.js';
 import { primaryOf } from '../cluster/replication.js';
 import { sharedBuffers } from '../common/hardware.js';
 
-export const CLIENT_RULE = 'host all app all scram-sha-256';
+export const CLIENT_RULE = 'host all +app all scram-sha-256';
 
 const TLS = '/var/lib/postgresql/server';
 
@@ -42,7 +42,7 @@ export async function secure(playground: Playground, addRule: string): Promise<v
 export async function requireSecured(playground: Playground): Promise<void> {
   const query = `select current_setting('archive_mode') = 'on'
     and (select bool_and(ssl) from pg_stat_ssl join pg_stat_replication using (pid))
-    and exists (select from pg_hba_file_rules where user_name = '{app}' and auth_method = 'scram-sha-256')`;
+    and exists (select from pg_hba_file_rules where user_name = '{+app}' and auth_method = 'scram-sha-256')`;
   const { name } = await primaryOf(playground);
   if ((await sql(playground, name, query)).trim() !== 't')
     throw new Error(`${name} lacks TLS for its standbys, SCRAM or archive_mode`);

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { eventually } from '../support/eventually.js';
+import { withCrowd } from './awkward-crowd.js';
 import { databaseHosts, primaryOf, sql, untilWell, Writers } from './installed-cluster.js';
 import { bootReadmeCluster } from './readme-disks.js';
 
@@ -37,7 +38,7 @@ describe(`${count} switchovers in a row, on installed hosts with backups`, () =>
   });
   after(() => hosts.end());
 
-  it('cost clients no error and no commit', async () => {
+  async function switchOften(): Promise<void> {
     for (let number = 1; number <= count; number += 1) {
       const target = databaseHosts[number % databaseHosts.length] ?? '';
       const { status, stdout, stderr } = await hosts.run('pg01', `pgcm failover --to ${target}`, patient);
@@ -45,6 +46,11 @@ describe(`${count} switchovers in a row, on installed hosts with backups`, () =>
       assert.doesNotMatch(stderr, /preparation\.error/);
       assert.equal(await primaryOf(hosts), target);
     }
+  }
+
+  it('cost clients no error and no commit', async () => {
+    // Only the packet rule protects clients that cancel statements, or reach the limit of their role.
+    await (withoutNftables ? switchOften() : withCrowd(hosts, switchOften));
     await writers.stopAndCheck();
   });
 

@@ -1,5 +1,5 @@
 /** The roles, the table and the pools that the awkward crowd needs. It works in the database app. */
-import { createHash, createHmac, pbkdf2Sync } from 'node:crypto';
+import { scramHash } from '../../src/operations/import/source/passwords.js';
 
 export const PASSWORD = 'awkward';
 
@@ -13,15 +13,7 @@ export type CrowdRole = (typeof roles)[number];
 export type CrowdDatabase = 'app' | 'crowd_small' | 'crowd_shared';
 
 /** The salt is fixed, so that every server and every PgBouncer has the same secret. */
-function scramSecret(): string {
-  const salt = Buffer.from('an awkward crowd');
-  const salted = pbkdf2Sync(PASSWORD, salt, 4096, 32, 'sha256');
-  const key = (name: string): Buffer => createHmac('sha256', salted).update(name).digest();
-  const stored = createHash('sha256').update(key('Client Key')).digest('base64');
-  return `SCRAM-SHA-256$4096:${salt.toString('base64')}$${stored}:${key('Server Key').toString('base64')}`;
-}
-
-const secret = scramSecret();
+const secret = scramHash(PASSWORD, btoa('an awkward crowd'));
 
 export const DROP_CROWD = `select pg_terminate_backend(pid) from pg_stat_activity where usename = any('{${roles.join()}}');
   drop table if exists crowd_rows; drop role if exists ${roles.join()}`;

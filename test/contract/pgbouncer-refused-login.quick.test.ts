@@ -1,14 +1,24 @@
-import { it } from 'node:test';
+import assert from 'node:assert/strict';
+import { it, type TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { Client } from 'pg';
+import type { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
 import { eventually } from '../support/eventually.js';
 import { startPgBouncer } from './pgbouncer-server.js';
-import { startPostgres } from './postgres-server.js';
+import { startPostgres, type PostgresServer } from './postgres-server.js';
 
 const never = new AbortController().signal;
 
+interface Paused {
+  readonly postgres: PostgresServer;
+  readonly bouncer: PgBouncer;
+  readonly first: Client;
+  readonly second: Client;
+}
+
 // PgBouncer remembers a refused login until the pool's next one succeeds, and its console does not show that.
 for (const version of ['new', 'old'] as const) {
-  it(`a pause fails no statement of a role that has met its CONNECTION LIMIT, with the ${version} PgBouncer`, async (t) => {
+  async function pauseAfterRefusal(t: TestContext): Promise<Paused> {
     const postgres = await startPostgres();
     t.after(() => postgres.stop());
     const admin = await postgres.connect();
@@ -33,6 +43,11 @@ for (const version of ['new', 'old'] as const) {
     // The session that the pause has closed may count a little longer.
     await admin.query('ALTER ROLE visitor CONNECTION LIMIT -1');
     await admin.end();
+    return { postgres, bouncer, first, second };
+  }
+
+  it(`a pause fails no statement of a role that has met its CONNECTION LIMIT, with the ${version} PgBouncer`, async (t) => {
+    const { postgres, bouncer, first, second } = await pauseAfterRefusal(t);
     const waiting = first.query('SELECT 1');
     await eventually(async () =>
       (await bouncer.pools(never)).some(({ clientsWaiting }) => clientsWaiting > 0),
@@ -41,5 +56,12 @@ for (const version of ['new', 'old'] as const) {
     postgres.signal('SIGSTOP');
     await bouncer.resume(never);
     await Promise.all([waiting, second.query('SELECT 1'), delay(500).then(() => postgres.signal('SIGCONT'))]);
+  });
+
+  it(`nor if no client of that role waits at the end of the pause, with the ${version} PgBouncer`, async (t) => {
+    const { bouncer, first } = await pauseAfterRefusal(t);
+    await bouncer.resume(never);
+    await assert.doesNotReject(first.query('SELECT 1'));
+    await eventually(async () => (await bouncer.setting('min_pool_size', never)) === '0');
   });
 }

@@ -6,6 +6,7 @@ import { multiHost } from '../../bench/peers/contender.js';
 import { contenders } from '../../bench/peers/contenders.js';
 import type { Observation } from '../../bench/peers/observe.js';
 import { peerRun, summarisePeer, type PeerRun } from '../../bench/peers/peer-figures.js';
+import { measuredRun } from '../../bench/peers/peer-run.js';
 import { table } from '../../bench/peers/table.js';
 import type { Ack, Failure } from '../../bench/load/records.js';
 import type { HostStatus } from '../../playground/protocol.js';
@@ -40,6 +41,21 @@ describe('the benchmark results for one failover tool', () => {
       ...{ stall: 2_010, maxWait: 100, errors: 3, errorsPerClient: 2 },
       ...{ lost: 1, doubt: 1, rate: 1 },
     });
+  });
+
+  it("cover a crowd's waits and errors since the event, but not its rests", () => {
+    const crowd = {
+      window: observation.window,
+      acks: [
+        ack(0, 1, 1_100, 3_700),
+        ack(0, 2, 3_750, 3_950),
+        ack(1, 1, 3_900, 3_910),
+        ack(0, 3, 4_100, 9_000),
+      ],
+      failures: [{ ...failure(1, 0, 500), sent: 400 }, failure(1, 0, 1_010)],
+    };
+    const { errors, waits } = measuredRun({ ...observation, crowd });
+    assert.deepEqual([errors, waits.client_wait_ms, waits.total_wait_ms], [4, 2_600, 2_800]);
   });
 
   it('contain the min, median and max of the errors per run, and the total of lost writes', () => {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { countErrors, Crowd } from '../../bench/crowd/crowd.js';
-import { NEED_NEW_PGBOUNCER, type KindName } from '../../bench/crowd/kinds.js';
+import { NEED_NEW_PGBOUNCER } from '../../bench/crowd/kinds.js';
 import { CREATE_CROWD, CROWD_USERS, crowdPools } from '../../bench/crowd/site.js';
 import type { Failure } from '../../bench/load/records.js';
 import { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
@@ -29,16 +29,8 @@ const SETTINGS = 'auth_type = scram-sha-256\nmax_client_conn = 500\nserver_login
 const READ_ONLY = 'alter table crowd_rows add constraint read_only check (false) not valid';
 const WRITABLE = 'alter table crowd_rows drop constraint if exists read_only';
 
-/** The clients that docs/connect.md warns about: PgBouncer can have a failed login of their pool in mind. */
-const NEED_PACKET_RULE: readonly KindName[] = [
-  'cancels',
-  'shares a pool with cancels',
-  'reaches the limit of a role',
-  'shares a limited role',
-  'connects to a limited role',
-  'reaches a limit, and then idles',
-  'fills a pool with its own size',
-];
+/** What docs/connect.md warns about, where the packet rule cannot help. */
+const LISTED = /server login has been failing, cached error: (pause mode|too many connections for role)/;
 
 interface Sweep {
   readonly rounds: number;
@@ -141,11 +133,9 @@ describe(`awkward clients (seed ${seed}), in pauses that move them to another se
     ['without nftables', { delaysPackets: false }],
   ] as const) {
     it(`get only the errors that the manual lists ${where}`, async (t) => {
-      const isListed = (error: string): boolean =>
-        NEED_PACKET_RULE.some((kind) => error.includes(` x ${kind}: server login has been failing`));
       const errors = await sweep(t, { rounds: fewPauses, ...how });
       assert.deepEqual(
-        errors.filter((error) => !isListed(error)),
+        errors.filter((error) => !LISTED.test(error)),
         [],
       );
     });

@@ -83,7 +83,8 @@ export class PgBouncer implements Bouncer {
   constructor(options: ConsoleOptions) {
     this.#options = options;
     this.#console = new ConsoleClient(options);
-    this.#gate = options.delaysPackets === false ? undefined : new LoginGate(this.#console, options);
+    this.#gate =
+      options.delaysPackets === false ? undefined : new LoginGate(this.#console, this.overrides, options);
     this.loader = new ConfigLoader(this.#console, (...args) => this.#sendReload(...args));
     this.name = socketPath(options);
     this.connections = new PgBouncerConnections(this.#console, options.database, options.timeout);
@@ -136,13 +137,20 @@ export class PgBouncer implements Bouncer {
       () => this.overrides.declare('pool-growth', { default_pool_size: NO_GROWTH }, never),
       signal,
     );
-    await this.#untilNone((server) => this.#isIn(scope, server) && isLogin(server), signal);
+    await this.#untilServers((all) => {
+      const servers = all.filter((server) => this.#isIn(scope, server));
+      this.#gate?.noteServers(servers);
+      return !servers.some(isLogin);
+    }, signal);
   }
 
   #untilNone(matches: (server: ConsoleRow) => boolean, signal: AbortSignal): Promise<void> {
+    return this.#untilServers((servers) => !servers.some(matches), signal);
+  }
+
+  #untilServers(areReady: (servers: readonly ConsoleRow[]) => boolean, signal: AbortSignal): Promise<void> {
     return this.#briefly(async (on) => {
-      while ((await this.#console.ask('SHOW SERVERS', on)).some(matches))
-        await sleep(LOGIN_CHECK_INTERVAL, on);
+      while (!areReady(await this.#console.ask('SHOW SERVERS', on))) await sleep(LOGIN_CHECK_INTERVAL, on);
     }, signal);
   }
 

@@ -2,9 +2,11 @@ import { describeError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
 import type { PauseScope } from '../../../domain/routing/bouncer.js';
+import type { Overrides } from '../../../domain/routing/overrides.js';
 import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { PacketGate, type TcpPeer } from '../../../util/net/packet-gate.js';
 import { LogOnce } from '../../../util/tasks/log-once.js';
+import { monotonic } from '../../../util/time/clock.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { until } from '../../../util/time/until.js';
 import {
@@ -20,7 +22,19 @@ import { readConnectionLimits, type LimitCheck } from './connection-limits.js';
 const LONGEST_DELAY: Milliseconds = 2_800;
 const CHECK_INTERVAL: Milliseconds = 20;
 
+/** With this setting, a pool that has clients logs in although none of them waits. */
+const WAKING = { min_pool_size: (usual: string): string => (usual === '0' ? '1' : usual) };
+/** PgBouncer looks at min_pool_size three times a second. A pool that has begun no login by now cannot. */
+const WAKES_WITHIN: Milliseconds = 800;
+/** The setting applies to all pools. More could exceed this host's usual share of max_connections. */
+const MOST_POOLS_TO_WAKE = 40;
+
 const poolOf = ({ database, user }: ConsoleRow): string => JSON.stringify([database, user]);
+const hasWaiting = (pool: ConsoleRow): boolean => Number(pool['cl_waiting']) > 0;
+const isLoggingIn = (pool: ConsoleRow): boolean => Number(pool['sv_login']) > 0;
+/** A connection to the former primary does not count, because it is about to be closed. */
+const isReady = (server: ConsoleRow): boolean =>
+  server['state'] !== 'new' && Number(server['close_needed']) === 0;
 
 /** The pools that have yet to log in, each with the clients that PgBouncer could refuse until then. */
 type PendingPools = Map<string, TcpPeer[]>;
@@ -32,18 +46,23 @@ type PendingPools = Map<string, TcpPeer[]>;
  */
 export class LoginGate {
   readonly #console: ConsoleClient;
+  readonly #overrides: Overrides;
   readonly #name: string;
   readonly #gate: PacketGate;
   readonly #closeTimeout: Limit;
   readonly #log: Log | undefined;
   readonly #problems = new LogOnce();
+  /** The pools whose connections the pause closes. */
+  readonly #emptied = new Set<string>();
+  #hasIdlePools = false;
   #isPaused = false;
   #isKnownToWork = false;
   #closing: Promise<unknown> = Promise.resolve();
   #watching = new AbortController();
   #opening: Promise<void> = Promise.resolve();
 
-  constructor(console: ConsoleClient, options: ConsoleOptions) {
+  constructor(console: ConsoleClient, overrides: Overrides, options: ConsoleOptions) {
+    this.#overrides = overrides;
     this.#console = console;
     this.#name = socketPath(options);
     this.#gate = new PacketGate(options.port, this.#name);
@@ -62,6 +81,11 @@ export class LoginGate {
     } catch (error) {
       return signal.aborted ? undefined : describeError(error);
     }
+  }
+
+  /** Call this just before a pause, with the rows of SHOW SERVERS that it will close. */
+  noteServers(servers: readonly ConsoleRow[]): void {
+    for (const server of servers) this.#emptied.add(poolOf(server));
   }
 
   /** Call this when a pause has begun. */
@@ -110,6 +134,16 @@ export class LoginGate {
       const isPaused = paused === 'all' || paused.includes(String(client['database']));
       if (isPaused && client['state'] === 'waiting') pools.set(poolOf(client), []);
     }
+    // An idle pool would refuse its next statement, however late that comes.
+    const used = new Set(clients.map(poolOf));
+    // The console is a pool too.
+    const idle =
+      used.size - 1 > MOST_POOLS_TO_WAKE
+        ? []
+        : [...this.#emptied].filter((pool) => used.has(pool) && !pools.has(pool));
+    this.#emptied.clear();
+    this.#hasIdlePools = idle.length > 0;
+    for (const pool of idle) pools.set(pool, []);
     if (pools.size === 0) return;
     // PgBouncer refuses no client that waits or has a server. Clients that connect later are not in this list.
     const spared: TcpPeer[] = [];
@@ -137,30 +171,47 @@ export class LoginGate {
   async #open(pools: PendingPools, interrupt: AbortSignal): Promise<void> {
     // An aborted command would cost the connection to the console.
     const { signal } = new AbortController();
+    const warn = (error: unknown): void => this.#warn(error);
+    if (this.#hasIdlePools) await this.#overrides.declare('idle-pools', WAKING, signal).catch(warn);
+    await Promise.allSettled([this.#untilLoggedIn(pools, interrupt, signal), this.#closing]);
+    // The next pause has come before these pools could log in.
+    if (this.#isPaused || interrupt.aborted) for (const pool of pools.keys()) this.#emptied.add(pool);
+    await Promise.all([
+      this.#gate.open(signal).catch(warn),
+      // The table repeats a withdrawal that has failed.
+      this.#overrides.withdraw('idle-pools', signal).catch(() => undefined),
+    ]);
+  }
+
+  async #untilLoggedIn(pools: PendingPools, interrupt: AbortSignal, signal: AbortSignal): Promise<void> {
+    const wakesUntil = monotonic() + WAKES_WITHIN;
+    const isWaking = (pool: ConsoleRow): boolean =>
+      this.#hasIdlePools && (isLoggingIn(pool) || monotonic() < wakesUntil);
     let limits: Promise<LimitCheck> | undefined;
     let narrowedTo: number | undefined;
     const haveLoggedIn = async (): Promise<boolean> => {
       if (interrupt.aborted) return true;
       const servers = await this.#console.ask('SHOW SERVERS', signal);
-      // A connection to the former primary does not count, because it is about to be closed.
-      for (const server of servers)
-        if (server['state'] !== 'new' && Number(server['close_needed']) === 0) pools.delete(poolOf(server));
+      for (const pool of servers.filter(isReady).map(poolOf)) pools.delete(pool);
       if (pools.size === 0) return true;
       const all = await this.#console.ask('SHOW POOLS', signal);
-      const waiting = all.filter((pool) => pools.has(poolOf(pool)) && Number(pool['cl_waiting']) > 0);
-      if (waiting.length === 0) return true;
-      if (waiting.length === narrowedTo || waiting.some((pool) => Number(pool['sv_login']) > 0)) return false;
-      // A pool at a connection limit may wait for long. Only its own clients stay delayed for it.
-      const isAtLimit = await (limits ??= readConnectionLimits(this.#console, signal));
-      if (waiting.every((pool) => isAtLimit(pool, servers))) {
-        await this.#gate.narrow(waiting.flatMap((pool) => pools.get(poolOf(pool)) ?? []));
-        narrowedTo = waiting.length;
+      const pending = all.filter((pool) => pools.has(poolOf(pool)) && (hasWaiting(pool) || isWaking(pool)));
+      if (pending.length === 0) return true;
+      if (pending.length === narrowedTo || pending.some(isLoggingIn)) return false;
+      // An idle pool, or one at a connection limit, may take long. Only its own clients stay delayed for it.
+      for (const pool of pending.filter(hasWaiting)) {
+        const isAtLimit = await (limits ??= readConnectionLimits(this.#console, signal));
+        if (!isAtLimit(pool, servers)) return false;
       }
+      await this.#gate.narrow(pending.flatMap((pool) => pools.get(poolOf(pool)) ?? []));
+      narrowedTo = pending.length;
       return false;
     };
-    const polling = { what: 'waiting for logins', every: CHECK_INTERVAL, limit: LONGEST_DELAY };
-    await Promise.allSettled([until(haveLoggedIn, polling, interrupt), this.#closing]);
-    await this.#gate.open(signal).catch((error: unknown) => this.#warn(error));
+    await until(
+      haveLoggedIn,
+      { what: 'waiting for logins', every: CHECK_INTERVAL, limit: LONGEST_DELAY },
+      interrupt,
+    );
   }
 
   #warn(error: unknown): void {

@@ -20,12 +20,12 @@ export class Readers {
     );
   }
 
-  /** Stops the clients. Fails if one has seen an error. */
-  async stopAndCheck(): Promise<void> {
+  /** Stops the clients. Fails if one has seen an error, or no more than `newRows` different rows. */
+  async stopAndCheck(newRows = 100): Promise<void> {
     const { status } = await this.#hosts.run('app1', 'kill $(cat /run/reader-*.pid)');
     for (const { stdout, stderr } of await Promise.all(this.#outputs)) {
       assert.doesNotMatch(stdout + stderr, /psql|error|fatal/i, stderr + stdout.slice(-500));
-      assert.ok(new Set(stdout.split('\n')).size > 100, 'the reader has seen few new rows');
+      assert.ok(new Set(stdout.split('\n')).size > newRows, 'the reader has seen few new rows');
     }
     assert.equal(status, 0, 'a reader has ended early');
   }

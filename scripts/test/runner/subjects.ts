@@ -105,7 +105,7 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'operations',
-    ['operations|native-operations(-faults)?|native-bad-page|native-size'],
+    ['native-operations(-faults)?|native-bad-page|native-size'],
     src('cli/operations/ domain/operations/ adapters/etcd/stores/operations/ member/act/orders'),
     below('src/operations', 'plan phases runner standstill restart-'),
     below('src/operations/kinds', 'configure maintain rebuild reload restart switchover'),
@@ -165,7 +165,7 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'updates',
-    ['upgrade|first-package|debian-upgrade|os-updates|newest|reboots|two-jobs|host-care'],
+    ['upgrade|first-package|debian-upgrade|os-updates|newest|journey-updates'],
     src(
       'setup/update/ setup/debian/ setup/versions operations/upkeep/ cli/setup/hand-over cli/setup/update-setup',
     ),

@@ -34,7 +34,9 @@ export async function withCrowd<T>(hosts: Hosts, work: () => Promise<T>): Promis
 }
 
 async function changeSite(hosts: Hosts, input: string, onAppHost: string): Promise<void> {
-  const psql = 'cd / && runuser -u postgres -- psql -X -v ON_ERROR_STOP=1 --single-transaction -f - app';
+  // After a major upgrade, the newest psql is conda-forge's, which looks for the socket in /tmp.
+  const psql =
+    'cd / && runuser -u postgres -- psql -X -h /var/run/postgresql -v ON_ERROR_STOP=1 --single-transaction -f - app';
   await hosts.check(await primaryOf(hosts), psql, { input });
   await hosts.check('app1', onAppHost);
 }

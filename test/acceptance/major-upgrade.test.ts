@@ -5,9 +5,9 @@ import { createCluster, type ReadmeHost } from '../../playground/hosts/installed
 import { addPostgresql } from '../../playground/hosts/postgresql.js';
 import { eventually } from '../support/eventually.js';
 import { commandsOf } from '../support/manual.js';
+import { withCrowd } from './awkward-crowd.js';
 import { databaseHosts, sql, switchOver, targetOf, untilWell, Writers } from './installed-cluster.js';
 import { Readers } from './readers.js';
-import { S3_ENDPOINT, S3_KEYS, startS3 } from './s3-server.js';
 import { bootInstalledHosts } from './readme-disks.js';
 
 const [OLD, NEW] = ['15', '17'];
@@ -43,7 +43,11 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
     return stdout.replace(/\s+/g, ' ');
   }
 
-  it('the dry run says that the configuration will move, and leaves it alone', async () => {
+  it('the dry run accepts a mount point, says that the configuration will move, and leaves it alone', async () => {
+    // The mount stays for the upgrade below.
+    await run(await targetOf(hosts, 'pg01'), `mount --bind ${DATA} ${DATA}`);
+    await untilWell(hosts, 'pg01');
+
     const list = `find ${ETC} ${DATA}/*.conf -not -name postgresql.auto.conf -printf '%p %y %s %T@\\n'`;
     const files = (): Promise<readonly string[]> => Promise.all(databaseHosts.map((host) => run(host, list)));
     for (const host of databaseHosts)
@@ -54,27 +58,17 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
       said,
       new RegExp(`pg01, pg02, pg03: the upgrade moves ${ETC}/postgresql.conf into the data`),
     );
+    assert.match(said, /the rehearsal for PostgreSQL \d+ has passed/);
     assert.deepEqual(await files(), before);
   });
 
-  // The mount stays for the upgrade below.
-  it('a data directory may be a mount point', async () => {
-    const host = await targetOf(hosts, 'pg01');
-    await run(host, `mount --bind ${DATA} ${DATA}`);
-    await untilWell(hosts, 'pg01');
-    assert.match(await run('pg01', `${UPGRADE} --dry-run`), /the rehearsal for PostgreSQL \d+ has passed/);
-  });
-
   it('a pgBackRest that is too old for the new version is refused', async () => {
-    await hosts.check('pg01', 'cat >/root/s3.crt', { input: await startS3(hosts) });
     await run(
       'pg01',
-      `export AWS_ACCESS_KEY_ID=${S3_KEYS.id} AWS_SECRET_ACCESS_KEY=${S3_KEYS.secret}`,
-      `pgcm backup setup s3://backups/shop --s3-endpoint ${S3_ENDPOINT} --s3-ca-file /root/s3.crt`,
+      'install -d -o postgres /mnt/shared/backups',
+      'pgcm backup setup /mnt/shared/backups --verify-every 0',
+      'pgcm backup now',
     );
-    const isVerified = async (): Promise<boolean> =>
-      (await run('pg01', 'pgcm backup list')).includes('The last verified restore');
-    await eventually(isVerified, { limit: 240_000, every: 2_000 });
     assert.match(
       await obstacles(),
       new RegExp(`pgBackRest cannot back up PostgreSQL ${NEW} .* Install a newer`),
@@ -82,8 +76,7 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
     await run('pg01', 'pgcm backup off');
   });
 
-  it('the upgrade goes on if the command is killed while clients wait', async () => {
-    await untilWell(hosts, 'pg01');
+  async function upgradeAndKillCommand(): Promise<void> {
     const command = hosts.run(
       'pg01',
       `echo $$ >/run/upgrade.pid; exec ${UPGRADE} >/run/upgrade.log`,
@@ -101,6 +94,11 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
     const isDone = async (): Promise<boolean> =>
       (await run('pg01', 'pgcm history')).includes(`upgrade to ${NEW}: done`);
     await eventually(isDone, { limit: 300_000, every: 2_000 });
+  }
+
+  it('the upgrade goes on if the command is killed while clients wait', async () => {
+    await untilWell(hosts, 'pg01');
+    await withCrowd(hosts, upgradeAndKillCommand);
     assert.equal(await sql(hosts, 'app1', `select current_setting('server_version_num')::int / 10000`), NEW);
   });
 

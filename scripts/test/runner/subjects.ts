@@ -39,7 +39,7 @@ export const subjects: readonly Subject[] = [
     'failover',
     [
       'native|native-(crashes|hazards|logins|lost-slot|lost-wal|rebuild|network|serving|settings|starting|twin|without-etcd)',
-      'regression-suite|torture|standby-lost|reverted-disks|hanging-disk|slow-disks|far-apart|idle-and-busy|watchdog|dependencies',
+      'regression-suite|torture|standby-lost|hanging-disk|slow-disks|far-apart|idle-and-busy|watchdog|dependencies',
       'idle-counts|diverged-standby|failover-slots|full-disk-names|names-lock|replication-manager|synchronous-names',
     ],
     src('member/ daemons/supervise/ daemons/identity/ domain/cluster/ domain/replication/ proxy/holding/'),
@@ -113,7 +113,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'backups',
     [
-      'azure|backups|extensions|object-storage|disk-layouts|restore-(safety|settings)|native-(archive|backup.*|from-backup|follower|restore)|second-site|stray-server|clone-jobs',
+      'azure|backups|extensions|object-storage|disk-layouts|restore-(safety|settings)|native-(archive|backup.*|from-backup|follower|restore)|second-site|clone-jobs',
       'server-(archive-.*|own-archive|first-rules)',
     ],
     src(
@@ -145,7 +145,7 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'recovery',
-    ['recover|recovery-wal|lost-(hosts|member)'],
+    ['recover|recovery-wal|lost-hosts|journey-disaster'],
     src('operations/recovery/ cli/recovery/ domain/replication/recovery'),
     below('src/daemons', 'recovery-contact proxy/recovery supervise/recovery supervise/lost-host'),
   ),

@@ -69,7 +69,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'clients',
     [
-      'containers|drivers|endpoints-installed|hold|hold-timeout|outputs|app-namespace|native-readers|haproxy|reuseport|read-only(-endpoint)?',
+      'containers|drivers|hold|hold-timeout|outputs|app-namespace|native-readers|haproxy|reuseport|read-only(-endpoint)?',
       'pgbouncer-(?!backport).*|client-rules|console-users|password-change|pool-limit|route-probe|session-.*|template-defaults',
     ],
     src(
@@ -152,7 +152,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'setup',
     [
-      'install|units|first-day|manual|round-trip|native-takeover|move-configuration|(join|leave|remove|setup)-.*',
+      'install|units|journey-first-day|manual|round-trip|native-takeover|move-configuration|(join|leave|remove|setup)-.*',
     ],
     src('setup/ cli/setup/'),
     'systemd/',

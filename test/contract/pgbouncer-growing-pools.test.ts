@@ -146,7 +146,8 @@ for (const version of ['new', 'old'] as const) {
       await start(0);
       const first = await connect();
       const idle = await connect();
-      await pauseAsInSwitchover();
+      // After the pause of a switchover, the pool would not stay empty.
+      await bouncer.pause('all', never);
       await bouncer.resume(never);
       await bouncer.untilNoLogins('all', never);
       postgres.signal('SIGSTOP');

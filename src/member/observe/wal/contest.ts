@@ -111,7 +111,7 @@ export class WalContest {
       if (!mayFetch || isPassedOver) return [];
       if (walOffer === undefined && !this.#willOffer(report)) return [];
       // A donor reads its files only when the figure of a candidate calls for it.
-      const news = [timeline, walOffer, own.walEnd, longestWal(shared, record)];
+      const news = [timeline, walOffer, walOfferFrom, own.walEnd, longestWal(shared, record)];
       const offered = offerTo(own, walOffer, walOfferFrom);
       return [{ name, kind: 'donor', walEnd: offered, quiet: this.#quiet(name, news, report?.progress) }];
     });

@@ -3,6 +3,7 @@ import { it, type TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from 'pg';
 import type { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
+import { overrideChore } from '../../src/proxy/pools/override-chore.js';
 import { eventually } from '../support/eventually.js';
 import { startPgBouncer } from './pgbouncer-server.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
@@ -63,5 +64,23 @@ for (const version of ['new', 'old'] as const) {
     await bouncer.resume(never);
     await assert.doesNotReject(first.query('SELECT 1'));
     await eventually(async () => (await bouncer.setting('min_pool_size', never)) === '0');
+  });
+
+  it(`nor if other pools hold all connections of that role for a while, with the ${version} PgBouncer`, async (t) => {
+    const { postgres, bouncer, first } = await pauseAfterRefusal(t);
+    const admin = await postgres.connect();
+    const minimumAfterRound = async (): Promise<string> => {
+      await overrideChore(bouncer, () => false).look(never, undefined);
+      return bouncer.setting('min_pool_size', never);
+    };
+    await admin.query('ALTER ROLE visitor CONNECTION LIMIT 0');
+    await bouncer.resume(never);
+    await delay(1_500);
+    const whileRefused = await minimumAfterRound();
+    await admin.query('ALTER ROLE visitor CONNECTION LIMIT 1');
+    await admin.end();
+    await eventually(async () => (await minimumAfterRound()) === '0');
+    await assert.doesNotReject(first.query('SELECT 1'));
+    assert.equal(whileRefused, '1');
   });
 }

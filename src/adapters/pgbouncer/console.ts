@@ -24,6 +24,7 @@ import type { ClientWay } from '../../domain/checks/rehearsal.js';
 import { waysTo } from './client-ways.js';
 import { ConfigLoader } from './loading/config-loader.js';
 import { LoginGate } from './pausing/login-gate.js';
+import { PoolWaker } from './pausing/pool-waker.js';
 import { OverrideTable, type SettingValues } from './override-table.js';
 import { PgBouncerPools } from './pool-reader.js';
 
@@ -72,6 +73,7 @@ export class PgBouncer implements Bouncer {
   readonly overrides: OverrideTable = new OverrideTable(this);
   readonly #options: ConsoleOptions;
   readonly #console: ConsoleClient;
+  readonly #waker: PoolWaker;
   readonly #gate: LoginGate | undefined;
   #hasResumed = false;
   #hasDroppedLeftovers = false;
@@ -83,8 +85,9 @@ export class PgBouncer implements Bouncer {
   constructor(options: ConsoleOptions) {
     this.#options = options;
     this.#console = new ConsoleClient(options);
+    this.#waker = new PoolWaker(this.#console, this.overrides, options.database);
     this.#gate =
-      options.delaysPackets === false ? undefined : new LoginGate(this.#console, this.overrides, options);
+      options.delaysPackets === false ? undefined : new LoginGate(this.#console, this.#waker, options);
     this.loader = new ConfigLoader(this.#console, (...args) => this.#sendReload(...args));
     this.name = socketPath(options);
     this.connections = new PgBouncerConnections(this.#console, options.database, options.timeout);
@@ -245,6 +248,10 @@ export class PgBouncer implements Bouncer {
       await this.#dropLeftovers(signal);
     this.#hasResumed = true;
     return lifted.length > 0 ? 'resumed' : 'was-not-paused';
+  }
+
+  endWaking(signal: AbortSignal): Promise<void> {
+    return this.#waker.endIfDone(signal);
   }
 
   async dropLeftovers(signal: AbortSignal): Promise<void> {

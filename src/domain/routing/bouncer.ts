@@ -94,6 +94,9 @@ export interface Bouncer {
   /** The value of a setting, from SHOW CONFIG. */
   setting(name: string, signal: AbortSignal): Promise<string>;
 
+  /** `resume` may make idle pools log in. This ends that, once they all have. */
+  endWaking?(signal: AbortSignal): Promise<void>;
+
   /**
    * Ends the overrides of an earlier process with a RELOAD, unless this process has sent one. Does nothing before the
    * first `resume`, because a pause of the earlier process may still need them.

@@ -10,6 +10,7 @@ export function overrideChore(bouncer: Bouncer, isPaused: () => boolean): Chore 
   const repair = async (signal: AbortSignal): Promise<void> => {
     rounds += 1;
     if (rounds > ROUNDS_FOR_ROUTE) await bouncer.dropLeftovers?.(signal);
+    await bouncer.endWaking?.(signal);
     await bouncer.overrides.reconcile(signal);
   };
   return {

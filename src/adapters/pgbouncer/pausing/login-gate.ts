@@ -2,7 +2,6 @@ import { describeError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
 import type { PauseScope } from '../../../domain/routing/bouncer.js';
-import type { Overrides } from '../../../domain/routing/overrides.js';
 import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { PacketGate, type TcpPeer } from '../../../util/net/packet-gate.js';
 import { LogOnce } from '../../../util/tasks/log-once.js';
@@ -17,24 +16,17 @@ import {
 } from '../console-connection.js';
 import { multipliedBy } from '../../../util/time/limits.js';
 import { readConnectionLimits, type LimitCheck } from './connection-limits.js';
+import { isReady, MOST_POOLS_TO_WAKE, poolOf, type PoolWaker } from './pool-waker.js';
 
 /** Just before TCP's fourth repetition of a packet. */
 const LONGEST_DELAY: Milliseconds = 2_800;
 const CHECK_INTERVAL: Milliseconds = 20;
 
-/** With this setting, a pool that has clients logs in although none of them waits. */
-const WAKING = { min_pool_size: (usual: string): string => (usual === '0' ? '1' : usual) };
 /** PgBouncer looks at min_pool_size three times a second. A pool that has begun no login by now cannot. */
 const WAKES_WITHIN: Milliseconds = 800;
-/** The setting applies to all pools. More could exceed this host's usual share of max_connections. */
-const MOST_POOLS_TO_WAKE = 40;
 
-const poolOf = ({ database, user }: ConsoleRow): string => JSON.stringify([database, user]);
 const hasWaiting = (pool: ConsoleRow): boolean => Number(pool['cl_waiting']) > 0;
 const isLoggingIn = (pool: ConsoleRow): boolean => Number(pool['sv_login']) > 0;
-/** A connection to the former primary does not count, because it is about to be closed. */
-const isReady = (server: ConsoleRow): boolean =>
-  server['state'] !== 'new' && Number(server['close_needed']) === 0;
 
 /** The pools that have yet to log in, each with the clients that PgBouncer could refuse until then. */
 type PendingPools = Map<string, TcpPeer[]>;
@@ -46,7 +38,7 @@ type PendingPools = Map<string, TcpPeer[]>;
  */
 export class LoginGate {
   readonly #console: ConsoleClient;
-  readonly #overrides: Overrides;
+  readonly #waker: PoolWaker;
   readonly #name: string;
   readonly #gate: PacketGate;
   readonly #closeTimeout: Limit;
@@ -61,8 +53,8 @@ export class LoginGate {
   #watching = new AbortController();
   #opening: Promise<void> = Promise.resolve();
 
-  constructor(console: ConsoleClient, overrides: Overrides, options: ConsoleOptions) {
-    this.#overrides = overrides;
+  constructor(console: ConsoleClient, waker: PoolWaker, options: ConsoleOptions) {
+    this.#waker = waker;
     this.#console = console;
     this.#name = socketPath(options);
     this.#gate = new PacketGate(options.port, this.#name);
@@ -129,18 +121,13 @@ export class LoginGate {
   /** Fills `pools` with those that will log in. */
   async #close(paused: PauseScope, pools: PendingPools, signal: AbortSignal): Promise<void> {
     await this.#opening;
-    const clients = await this.#clients(signal);
+    const databases = await this.#console.ask('SHOW DATABASES', signal);
+    const clients = await this.#clients(databases, signal);
     for (const client of clients) {
       const isPaused = paused === 'all' || paused.includes(String(client['database']));
       if (isPaused && client['state'] === 'waiting') pools.set(poolOf(client), []);
     }
-    // An idle pool would refuse its next statement, however late that comes.
-    const used = new Set(clients.map(poolOf));
-    // The console is a pool too.
-    const idle =
-      used.size - 1 > MOST_POOLS_TO_WAKE
-        ? []
-        : [...this.#emptied].filter((pool) => used.has(pool) && !pools.has(pool));
+    const idle = this.#toWake(clients, databases).filter((pool) => !pools.has(pool));
     this.#emptied.clear();
     this.#hasIdlePools = idle.length > 0;
     for (const pool of idle) pools.set(pool, []);
@@ -160,9 +147,20 @@ export class LoginGate {
     this.#problems.settle('gate');
   }
 
+  /** An idle pool would refuse its next statement, however late that comes. */
+  #toWake(clients: readonly ConsoleRow[], databases: readonly ConsoleRow[]): readonly string[] {
+    const used = new Set(clients.map(poolOf));
+    // An entry with `user=` would log in even without clients.
+    const forced = databases.flatMap(({ name: database = '', force_user: user }) =>
+      user ? poolOf({ database, user }) : [],
+    );
+    // The console is a pool too.
+    if (new Set([...used, ...forced]).size - 1 > MOST_POOLS_TO_WAKE) return [];
+    return [...this.#emptied].filter((pool) => used.has(pool));
+  }
+
   /** Each client with the user of its pool. A database entry with `user=` has one pool for all who log in. */
-  async #clients(signal: AbortSignal): Promise<readonly ConsoleRow[]> {
-    const databases = await this.#console.ask('SHOW DATABASES', signal);
+  async #clients(databases: readonly ConsoleRow[], signal: AbortSignal): Promise<readonly ConsoleRow[]> {
     const forced = new Map(databases.map((row) => [row['name'], row['force_user']]));
     const clients = await this.#console.ask('SHOW CLIENTS', signal);
     return clients.map((client) => ({ ...client, user: forced.get(client['database']) ?? client['user'] }));
@@ -172,14 +170,14 @@ export class LoginGate {
     // An aborted command would cost the connection to the console.
     const { signal } = new AbortController();
     const warn = (error: unknown): void => this.#warn(error);
-    if (this.#hasIdlePools) await this.#overrides.declare('idle-pools', WAKING, signal).catch(warn);
+    if (this.#hasIdlePools) await this.#waker.begin(signal).catch(warn);
     await Promise.allSettled([this.#untilLoggedIn(pools, interrupt, signal), this.#closing]);
     // The next pause has come before these pools could log in.
     if (this.#isPaused || interrupt.aborted) for (const pool of pools.keys()) this.#emptied.add(pool);
     await Promise.all([
       this.#gate.open(signal).catch(warn),
-      // The table repeats a withdrawal that has failed.
-      this.#overrides.withdraw('idle-pools', signal).catch(() => undefined),
+      // The proxy's round of the pools repeats this.
+      this.#waker.endIfDone(signal).catch(() => undefined),
     ]);
   }
 
@@ -195,14 +193,18 @@ export class LoginGate {
       for (const pool of servers.filter(isReady).map(poolOf)) pools.delete(pool);
       if (pools.size === 0) return true;
       const all = await this.#console.ask('SHOW POOLS', signal);
-      const pending = all.filter((pool) => pools.has(poolOf(pool)) && (hasWaiting(pool) || isWaking(pool)));
+      const left = all.filter((pool) => pools.has(poolOf(pool)) && (hasWaiting(pool) || isWaking(pool)));
+      if (left.length === 0) return true;
+      if (left.some((pool) => hasWaiting(pool) && isLoggingIn(pool))) return false;
+      const isAtLimit = await (limits ??= readConnectionLimits(this.#console, signal));
+      if (left.some((pool) => hasWaiting(pool) && !isAtLimit(pool, servers))) return false;
+      // At a limit, only a waiting client makes PgBouncer free a connection.
+      const pending = left.filter(
+        (pool) => hasWaiting(pool) || isLoggingIn(pool) || !isAtLimit(pool, servers),
+      );
       if (pending.length === 0) return true;
-      if (pending.length === narrowedTo || pending.some(isLoggingIn)) return false;
+      if (pending.length === narrowedTo) return false;
       // An idle pool, or one at a connection limit, may take long. Only its own clients stay delayed for it.
-      for (const pool of pending.filter(hasWaiting)) {
-        const isAtLimit = await (limits ??= readConnectionLimits(this.#console, signal));
-        if (!isAtLimit(pool, servers)) return false;
-      }
       await this.#gate.narrow(pending.flatMap((pool) => pools.get(poolOf(pool)) ?? []));
       narrowedTo = pending.length;
       return false;

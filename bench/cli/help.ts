@@ -73,8 +73,8 @@ Options of \`overview\`
   --against COMMIT    also measure this commit, between the two halves of this checkout's runs
   --crowd-runs N      number of switchovers with pgcm as installed, and with Patroni, in which awkward clients work too.
                       They cancel statements and reach connection limits, for example (as --runs)
-  --losses N          number of power losses with this checkout (as --runs)
-  --other-losses N    number of power losses with Patroni, with COMMIT, and with the silence-timeout for clouds (3)
+  --losses N          number of power losses with this checkout, and with COMMIT (as --runs)
+  --other-losses N    number of power losses with Patroni, and with the silence-timeout for clouds (3)
   --flush TIME        as with \`peers\`
 
 Options of \`switchover\`

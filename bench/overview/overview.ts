@@ -26,7 +26,7 @@ export interface OverviewOptions extends ContenderOptions {
   readonly runs: number;
   /** The number of switchovers in each row with awkward clients. */
   readonly crowdRuns: number;
-  /** The number of this checkout's power losses. */
+  /** The number of power losses with this checkout, and with the other commit. */
   readonly losses: number;
   /** The number of power losses in the other rows, where most of the time is a timeout. */
   readonly otherLosses: number;
@@ -113,7 +113,7 @@ class Overview {
     const title = `pgcm at commit ${commit.slice(0, 8)}`;
     return this.#onCluster(pgcm, commit, async (playground) => {
       await this.#measurePriorities(playground, this.options.runs, title);
-      await this.#measure(playground, pgcm, 'loss', this.options.otherLosses, title);
+      await this.#measure(playground, pgcm, 'loss', this.options.losses, title);
     });
   }
 

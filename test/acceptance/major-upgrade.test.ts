@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
-import { createCluster, type ReadmeHost } from '../../playground/hosts/installed.js';
+import { createCluster, readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { addPostgresql } from '../../playground/hosts/postgresql.js';
 import { eventually } from '../support/eventually.js';
 import { commandsOf } from '../support/manual.js';
@@ -24,6 +24,11 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
     // The pgBackRest of this release is too old for the new version.
     hosts = await bootInstalledHosts('t-major-upgrade', 'bookworm');
     await hosts.check('pg01', `pg_createcluster ${OLD} main --start -o listen_addresses='*'`, patient);
+    // A server that is taken over keeps its own rules, which must admit the crowd.
+    await hosts.check(
+      'pg01',
+      `echo 'host app all ${readmeHosts.app1}/32 scram-sha-256' >>${ETC}/pg_hba.conf`,
+    );
     await createCluster(hosts, () => undefined, `pgcm init --existing ${DATA}`);
     const { signal } = new AbortController();
     await addPostgresql(hosts, NEW, { environment: process.env, log: () => undefined, signal });

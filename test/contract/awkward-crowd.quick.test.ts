@@ -3,9 +3,10 @@ import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { Client } from 'pg';
 import { countErrors, Crowd } from '../../bench/crowd/crowd.js';
 import { NEED_NEW_PGBOUNCER } from '../../bench/crowd/kinds.js';
-import { CREATE_CROWD, CROWD_USERS, crowdPools } from '../../bench/crowd/site.js';
+import { CREATE_CROWD, CROWD_USERS, crowdPools, PASSWORD } from '../../bench/crowd/site.js';
 import type { Failure } from '../../bench/load/records.js';
 import { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
 import { PauseManager } from '../../src/adapters/pgbouncer/pausing/pause-manager.js';
@@ -99,6 +100,16 @@ describe(`awkward clients (seed ${seed}), in pauses that move them to another se
       const random = new Random(seed);
       for (let round = 1; round <= rounds; round++) {
         scope = round % 3 === 0 ? ['app', 'crowd_small', 'crowd_shared'] : 'all';
+        if (round % 2 === 0) {
+          // A long transaction makes a switchover give up its pause, and try again.
+          const blocker = new Client({ host, port, user: 'crowd', password: PASSWORD, database: 'app' });
+          await blocker.connect();
+          await blocker.query('begin');
+          const brief = { timeout: Math.round(random.between(20, 300)), expiry: timeout };
+          await assert.rejects(manager.pause(brief, undefined, never), /open transactions/);
+          await delay(random.between(100, 700));
+          await blocker.query('commit').finally(() => blocker.end());
+        }
         await manager.pause({ timeout, expiry: 2 * timeout }, undefined, never);
         await run(serverOf(round - 1), READ_ONLY);
         await run(serverOf(round), WRITABLE);

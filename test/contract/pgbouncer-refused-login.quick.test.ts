@@ -66,6 +66,13 @@ for (const version of ['new', 'old'] as const) {
     await eventually(async () => (await bouncer.setting('min_pool_size', never)) === '0');
   });
 
+  it(`nor if two callers end the pause at once, with the ${version} PgBouncer`, async (t) => {
+    const { bouncer, first } = await pauseAfterRefusal(t);
+    await Promise.all([bouncer.resume(never), bouncer.resume(never)]);
+    await delay(100);
+    await assert.doesNotReject(first.query('SELECT 1'));
+  });
+
   it(`nor if other pools hold all connections of that role for a while, with the ${version} PgBouncer`, async (t) => {
     const { postgres, bouncer, first } = await pauseAfterRefusal(t);
     const admin = await postgres.connect();

@@ -225,9 +225,11 @@ export class PgBouncer implements Bouncer {
   }
 
   resume(signal: AbortSignal): Promise<'resumed' | 'was-not-paused'> {
-    const resuming =
-      this.#gate?.around(this.#paused, () => this.#resume(signal), signal) ?? this.#resume(signal);
-    this.#resuming = Promise.allSettled([this.#resuming, resuming]).then(() => undefined);
+    // One at a time: after a PAUSE that is given up, two callers resume, and the second would open the first one's gate.
+    const resuming = this.#resuming.then(
+      () => this.#gate?.around(this.#paused, () => this.#resume(signal), signal) ?? this.#resume(signal),
+    );
+    this.#resuming = Promise.allSettled([resuming]).then(() => undefined);
     return resuming;
   }
 

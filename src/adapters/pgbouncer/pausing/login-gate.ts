@@ -132,13 +132,12 @@ export class LoginGate {
     this.#hasIdlePools = idle.length > 0;
     for (const pool of idle) pools.set(pool, []);
     if (pools.size === 0) return;
-    // PgBouncer refuses no client that waits or has a server. Clients that connect later are not in this list.
+    // PgBouncer refuses no client that waits. One that has a server can still lose it before the RESUME.
     const spared: TcpPeer[] = [];
     for (const client of clients) {
       const peer = { address: String(client['addr']), port: Number(client['port']) };
       const delayed = pools.get(poolOf(client));
-      if (delayed === undefined || client['state'] === 'waiting' || Boolean(client['link']))
-        spared.push(peer);
+      if (delayed === undefined || client['state'] === 'waiting') spared.push(peer);
       else delayed.push(peer);
     }
     await (this.#closing = this.#gate.close(spared, LONGEST_DELAY));
@@ -172,8 +171,8 @@ export class LoginGate {
     const warn = (error: unknown): void => this.#warn(error);
     if (this.#hasIdlePools) await this.#waker.begin(signal).catch(warn);
     await Promise.allSettled([this.#untilLoggedIn(pools, interrupt, signal), this.#closing]);
-    // The next pause has come before these pools could log in.
-    if (this.#isPaused || interrupt.aborted) for (const pool of pools.keys()) this.#emptied.add(pool);
+    // The next attempt to pause may have kept these pools from logging in.
+    for (const pool of pools.keys()) this.#emptied.add(pool);
     await Promise.all([
       this.#gate.open(signal).catch(warn),
       // The proxy's round of the pools repeats this.

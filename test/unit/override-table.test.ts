@@ -36,14 +36,14 @@ class ShakyBouncer {
     this.usual = new Map(this.file);
   }
 
-  async delay(): Promise<void> {
+  async lag(): Promise<void> {
     for (let ticks = this.random.next() * 20; ticks > 0; ticks--) await Promise.resolve();
   }
 
   /** Nothing arrives from a process whose `life` has ended. */
   async command<T>(life: AbortSignal, effect: () => T): Promise<T> {
     const travel = async (): Promise<void> => {
-      await this.delay();
+      await this.lag();
       if (life.aborted || this.random.next() < this.failureRate)
         throw new PgcmError('timed-out', 'no answer');
     };
@@ -108,7 +108,7 @@ async function play(seed: number): Promise<void> {
           assert.ok(!isCalm && hasCode(error, 'timed-out', 'aborted'), where),
         ),
       );
-      await bouncer.delay();
+      await bouncer.lag();
       if (!isCalm && chance(0.1)) caller.abort();
     }
     if (!isCalm && chance(0.3)) {

@@ -109,6 +109,8 @@ export class PauseRequestHandler implements Service {
   readonly #seen = new Map<string, SeenRequest>();
   readonly #problems = new LogOnce();
   /** Aborts the handling of the current request when the request in etcd changes. */
+  /** The last pause that has ended. The waits of an earlier one may become known after its own. */
+  #lastEnded: string | undefined;
   #handling = new AbortController();
   #setReady = (): void => undefined;
 
@@ -327,9 +329,11 @@ export class PauseRequestHandler implements Service {
         this.#log.info(events.pauseRequest, { switchover: id, outcome, elapsed });
         const { value } = this.pause;
         if (value.kind !== 'running' && value.request === id) this.pause.set({ kind: 'running' });
-        void seen?.longestWait.then((longest) =>
-          this.waits.set({ request: id, attempt: seen.attempt, longest }),
-        );
+        if (seen === undefined) return;
+        this.#lastEnded = id;
+        void seen.longestWait.then((longest) => {
+          if (this.#lastEnded === id) this.waits.set({ request: id, attempt: seen.attempt, longest });
+        });
         return;
       } catch (thrown) {
         const error = describeError(thrown);

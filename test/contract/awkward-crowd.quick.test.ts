@@ -83,6 +83,7 @@ describe(`awkward clients (seed ${seed}), in pauses that move them to another se
     const managing = manager.run(lifetime.signal);
     const failures: Failure[] = [];
     let longest = 0;
+    let refusal = '';
     const host = usesUnixSocket ? folder : '127.0.0.1';
     const without = version === 'old' ? NEED_NEW_PGBOUNCER : [];
     const crowd = new Crowd({ host, port, seed, patienceMs: timeout, without }, (record) => {
@@ -126,12 +127,16 @@ describe(`awkward clients (seed ${seed}), in pauses that move them to another se
       t.diagnostic(
         [`${rounds} pauses, longest wait ${Math.round(longest)} ms`, ...countErrors(failures)].join('; '),
       );
+      refusal = /app\/crowd@.*(server login has been failing.*)/.exec(pooler.log())?.[1] ?? '';
       await pooler.kill();
       await pooler.stop();
       for (const server of servers) await run(server, WRITABLE);
     }
     assert.deepEqual(log.of(events.pgbouncerError), []);
-    return countErrors(failures);
+    // A client that is still sending its pipeline meets the closed socket before it reads the refusal.
+    return countErrors(failures).map((error) =>
+      error.endsWith('pipelines: write EPIPE') ? `${error} (${refusal})` : error,
+    );
   }
 
   it('get no error', async (t) => assert.deepEqual(await sweep(t, { rounds: pauses }), []));

@@ -13,6 +13,7 @@ const never = new AbortController().signal;
 interface Paused {
   readonly postgres: PostgresServer;
   readonly bouncer: PgBouncer;
+  readonly connect: () => Promise<Client>;
   readonly first: Client;
   readonly second: Client;
 }
@@ -44,7 +45,7 @@ for (const version of ['new', 'old'] as const) {
     // The session that the pause has closed may count a little longer.
     await admin.query('ALTER ROLE visitor CONNECTION LIMIT -1');
     await admin.end();
-    return { postgres, bouncer, first, second };
+    return { postgres, bouncer, first, second, connect: () => server.connect('app') };
   }
 
   it(`a pause fails no statement of a role that has met its CONNECTION LIMIT, with the ${version} PgBouncer`, async (t) => {
@@ -70,6 +71,28 @@ for (const version of ['new', 'old'] as const) {
     const { bouncer, first } = await pauseAfterRefusal(t);
     await Promise.all([bouncer.resume(never), bouncer.resume(never)]);
     await delay(100);
+    await assert.doesNotReject(first.query('SELECT 1'));
+  });
+
+  it(`nor of a client that connects before its idle pool has logged in, with the ${version} PgBouncer`, async (t) => {
+    const { postgres, bouncer, connect } = await pauseAfterRefusal(t);
+    postgres.signal('SIGSTOP');
+    await bouncer.resume(never);
+    const thawing = delay(500).then(() => postgres.signal('SIGCONT'));
+    await assert.doesNotReject(
+      connect()
+        .then((client) => client.query('SELECT 1'))
+        .finally(() => thawing),
+    );
+  });
+
+  it(`no idle pool is woken during the next pause, with the ${version} PgBouncer`, async (t) => {
+    const { bouncer, first } = await pauseAfterRefusal(t);
+    await bouncer.resume(never);
+    await bouncer.untilNoLogins(['app'], never);
+    await bouncer.pause(['app'], never);
+    assert.equal(await bouncer.setting('min_pool_size', never), '0');
+    await bouncer.resume(never);
     await assert.doesNotReject(first.query('SELECT 1'));
   });
 

@@ -116,8 +116,10 @@ export class PgBouncer implements Bouncer {
     const sent = new Set<string>();
     const onSent = (command: string): void => {
       sent.add(command);
+      if (sent.size < commands.length) return;
+      this.#gate?.notePause();
       // The table reads the size first, so its SET arrives after the PAUSE. If it fails, `resume` tries again.
-      if (sent.size === commands.length) this.overrides.withdraw('pool-growth', never).catch(() => undefined);
+      this.overrides.withdraw('pool-growth', never).catch(() => undefined);
     };
     let isAnswered = false;
     try {
@@ -136,10 +138,12 @@ export class PgBouncer implements Bouncer {
   }
 
   async untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    await this.#briefly(
-      () => this.overrides.declare('pool-growth', { default_pool_size: NO_GROWTH }, never),
-      signal,
-    );
+    await this.#briefly(async () => {
+      await Promise.all([
+        this.#waker.suspend(never),
+        this.overrides.declare('pool-growth', { default_pool_size: NO_GROWTH }, never),
+      ]);
+    }, signal);
     await this.#untilServers((all) => {
       const servers = all.filter((server) => this.#isIn(scope, server));
       this.#gate?.noteServers(servers);
@@ -185,6 +189,7 @@ export class PgBouncer implements Bouncer {
     await inLanes(pauseCommands(scope), PAUSES_AT_ONCE, signal, (command, on) =>
       this.#pauseWithoutWaiting(command, on),
     );
+    this.#waker.suspend(never).catch(() => undefined);
     this.#gate?.prepare();
   }
 
@@ -274,6 +279,7 @@ export class PgBouncer implements Bouncer {
 
   #sendReload(whenReady: () => Promise<unknown>, signal: AbortSignal): Promise<void> {
     const isPaused = this.#paused === 'all' || this.#paused.length > 0;
+    if (isPaused) this.#gate?.noteReloadInPause();
     const send = (): Promise<unknown> => whenReady().then(() => this.#console.ask('RELOAD', signal));
     return this.overrides.reload(send, isPaused, signal);
   }

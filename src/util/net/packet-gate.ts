@@ -53,6 +53,15 @@ export class PacketGate {
     return nft(`${this.#closedTable(spared, limit)}\n`);
   }
 
+  /** Lets these clients through a closed gate too. @throws PgcmError `unsupported` */
+  spare(peers: readonly TcpPeer[]): Promise<void> {
+    return startNft()(
+      matchesFor(peers)
+        .map((match) => `insert rule ${this.#table} input ${match} accept\n`)
+        .join(''),
+    );
+  }
+
   /**
    * Lets all clients but `delayed` through a closed gate. The time limit of `close` still applies.
    * @throws PgcmError `unsupported`

@@ -47,6 +47,11 @@ export class LoginGate {
   /** The pools whose connections the pause closes. */
   readonly #emptied = new Set<string>();
   #hasIdlePools = false;
+  /**
+   * Whether a RELOAD has come in this pause. With a new host, PgBouncer itself makes new clients wait for a login.
+   * Otherwise the pause was given up, and transactions may be open.
+   */
+  #hasMoved = false;
   #isPaused = false;
   #isKnownToWork = false;
   #closing: Promise<unknown> = Promise.resolve();
@@ -78,6 +83,15 @@ export class LoginGate {
   /** Call this just before a pause, with the rows of SHOW SERVERS that it will close. */
   noteServers(servers: readonly ConsoleRow[]): void {
     for (const server of servers) this.#emptied.add(poolOf(server));
+  }
+
+  /** Call this when a PAUSE has been sent. It protects the clients now, and the rule would keep their transactions open. */
+  notePause(): void {
+    this.#watching.abort();
+  }
+
+  noteReloadInPause(): void {
+    this.#hasMoved = true;
   }
 
   /** Call this when a pause has begun. */
@@ -114,7 +128,8 @@ export class LoginGate {
       return await resume();
     } finally {
       this.#gate.dismiss();
-      if (pools.size > 0) this.#opening = this.#open(pools, watching.signal);
+      if (pools.size > 0) this.#opening = this.#open(pools, this.#hasMoved, watching.signal);
+      this.#hasMoved = false;
     }
   }
 
@@ -137,7 +152,8 @@ export class LoginGate {
     for (const client of clients) {
       const peer = { address: String(client['addr']), port: Number(client['port']) };
       const delayed = pools.get(poolOf(client));
-      if (delayed === undefined || client['state'] === 'waiting') spared.push(peer);
+      const isSafe = client['state'] === 'waiting' || (this.#hasMoved && Boolean(client['link']));
+      if (delayed === undefined || isSafe) spared.push(peer);
       else delayed.push(peer);
     }
     await (this.#closing = this.#gate.close(spared, LONGEST_DELAY));
@@ -165,22 +181,27 @@ export class LoginGate {
     return clients.map((client) => ({ ...client, user: forced.get(client['database']) ?? client['user'] }));
   }
 
-  async #open(pools: PendingPools, interrupt: AbortSignal): Promise<void> {
+  async #open(pools: PendingPools, hasMoved: boolean, interrupt: AbortSignal): Promise<void> {
     // An aborted command would cost the connection to the console.
     const { signal } = new AbortController();
     const warn = (error: unknown): void => this.#warn(error);
     if (this.#hasIdlePools) await this.#waker.begin(signal).catch(warn);
-    await Promise.allSettled([this.#untilLoggedIn(pools, interrupt, signal), this.#closing]);
+    await Promise.allSettled([this.#untilLoggedIn(pools, hasMoved, interrupt, signal), this.#closing]);
     // The next attempt to pause may have kept these pools from logging in.
     for (const pool of pools.keys()) this.#emptied.add(pool);
     await Promise.all([
       this.#gate.open(signal).catch(warn),
       // The proxy's round of the pools repeats this.
-      this.#waker.endIfDone(signal).catch(() => undefined),
+      interrupt.aborted ? undefined : this.#waker.endIfDone(signal).catch(() => undefined),
     ]);
   }
 
-  async #untilLoggedIn(pools: PendingPools, interrupt: AbortSignal, signal: AbortSignal): Promise<void> {
+  async #untilLoggedIn(
+    pools: PendingPools,
+    hasMoved: boolean,
+    interrupt: AbortSignal,
+    signal: AbortSignal,
+  ): Promise<void> {
     const wakesUntil = monotonic() + WAKES_WITHIN;
     const isWaking = (pool: ConsoleRow): boolean =>
       this.#hasIdlePools && (isLoggingIn(pool) || monotonic() < wakesUntil);
@@ -189,11 +210,14 @@ export class LoginGate {
     const haveLoggedIn = async (): Promise<boolean> => {
       if (interrupt.aborted) return true;
       const servers = await this.#console.ask('SHOW SERVERS', signal);
-      for (const pool of servers.filter(isReady).map(poolOf)) pools.delete(pool);
+      const ready = new Set(servers.filter(isReady).map(poolOf));
+      const served = [...ready].flatMap((pool) => pools.get(pool) ?? []);
+      for (const pool of ready) pools.delete(pool);
       if (pools.size === 0) return true;
       const all = await this.#console.ask('SHOW POOLS', signal);
       const left = all.filter((pool) => pools.has(poolOf(pool)) && (hasWaiting(pool) || isWaking(pool)));
       if (left.length === 0) return true;
+      if (!hasMoved && served.length > 0) await this.#gate.spare(served);
       if (left.some((pool) => hasWaiting(pool) && isLoggingIn(pool))) return false;
       const isAtLimit = await (limits ??= readConnectionLimits(this.#console, signal));
       if (left.some((pool) => hasWaiting(pool) && !isAtLimit(pool, servers))) return false;
@@ -202,7 +226,8 @@ export class LoginGate {
         (pool) => hasWaiting(pool) || isLoggingIn(pool) || !isAtLimit(pool, servers),
       );
       if (pending.length === 0) return true;
-      if (pending.length === narrowedTo) return false;
+      // A new connection may belong to an idle pool.
+      if (pending.length === narrowedTo || (!hasMoved && !pending.every(hasWaiting))) return false;
       // An idle pool, or one at a connection limit, may take long. Only its own clients stay delayed for it.
       await this.#gate.narrow(pending.flatMap((pool) => pools.get(poolOf(pool)) ?? []));
       narrowedTo = pending.length;

@@ -37,14 +37,20 @@ export class PoolWaker {
     return this.#overrides.declare('idle-pools', WAKING, signal);
   }
 
+  /** A pause would break these logins. `endIfDone` goes on with them. */
+  suspend(signal: AbortSignal): Promise<void> {
+    return this.#overrides.withdraw('idle-pools', signal);
+  }
+
   /** PostgreSQL may refuse the very login that `begin` has caused. To stop then would spoil a pool that was sound. */
   async endIfDone(signal: AbortSignal): Promise<void> {
     const endsAt = this.#endsAt;
     if (endsAt === undefined) return;
+    const wasSuspended = this.#overrides.stateOf('idle-pools') === 'none';
     const isDone = monotonic() >= endsAt || (await this.#haveAllLoggedIn(signal));
-    if (!isDone || this.#endsAt !== endsAt) return;
-    this.#endsAt = undefined;
-    await this.#overrides.withdraw('idle-pools', signal);
+    if (this.#endsAt !== endsAt) return;
+    if (isDone) this.#endsAt = undefined;
+    if (isDone || wasSuspended) await this.#overrides.declare('idle-pools', isDone ? {} : WAKING, signal);
   }
 
   async #haveAllLoggedIn(signal: AbortSignal): Promise<boolean> {

@@ -17,7 +17,7 @@ import { lostFiles } from '../adapters/pgbouncer/client-ways.js';
 import type { PgBouncer } from '../adapters/pgbouncer/console.js';
 import { withConnection } from '../adapters/postgres/client/connection.js';
 import type { PostgresTls } from '../adapters/postgres/client/login.js';
-import { closedLogins } from '../adapters/postgres/rehearsal/closed-logins.js';
+import { readLoginRules, type Client } from '../adapters/postgres/rehearsal/login-rules.js';
 import { Knocker } from '../adapters/postgres/rehearsal/knock.js';
 import { LocalTrials } from '../adapters/postgres/rehearsal/local.js';
 import { tryReplication } from '../adapters/postgres/rehearsal/replication.js';
@@ -35,11 +35,13 @@ type ProxyConfig = Pick<
   'probe-port' | 'probe-user' | 'probe-database' | 'probe-password' | 'pgbouncer-config-file'
 >;
 
+const nameOf = ({ user, database }: Client): string => `${user} to the database ${database}`;
+
 /** @param bouncers the pooled PgBouncers, and the one of the session endpoint */
 export function proxyTrials(
   config: ProxyConfig,
   etcd: Etcd,
-  bouncers: readonly Pick<PgBouncer, 'ways' | 'loader'>[],
+  bouncers: readonly Pick<PgBouncer, 'ways' | 'loader' | 'waker'>[],
   tls: PostgresTls | undefined,
 ): ProxyTrials {
   const { 'probe-port': port, 'probe-user': user, 'probe-database': database } = config;
@@ -55,26 +57,31 @@ export function proxyTrials(
         return trialOf(error);
       },
     );
-  /** These pools work only as long as their connections last. A failure of this login is reported by `login`. */
-  const doomed = async (
+  /**
+   * Tells each PgBouncer which of its pools have limits. A failure of this login is reported by `login`.
+   * @returns the pools that work only as long as their connections last
+   */
+  const checkPools = async (
     primary: string,
     ways: readonly ClientWay[],
     signal: AbortSignal,
   ): Promise<readonly Failure[]> => {
-    const clients = ways.flatMap(({ client, isServed }) => (isServed === true && client) || []);
-    if (user === '' || clients.length === 0) return [];
-    const closed = await withConnection(
+    const served = new Set(
+      ways.flatMap(({ client, isServed }) => (isServed === true && client ? nameOf(client) : [])),
+    );
+    if (user === '' || served.size === 0) return [];
+    const clients = ways.flatMap(({ client }) => client ?? []);
+    const rules = await withConnection(
       { ...role, socketDir: primary, timeout: Infinity },
       LOGIN_LIMIT,
       signal,
-      (connection) => closedLogins(connection, clients),
-    ).catch(() => []);
-    return closed.map(({ user: name, database: of, why }) => ({
-      part: 'pool',
-      member: '',
-      about: `${name} to the database ${of}`,
-      why,
-    }));
+      (connection) => readLoginRules(connection, clients),
+    ).catch(() => undefined);
+    if (rules === undefined) return [];
+    for (const { waker } of bouncers) waker.noteRules(rules);
+    return [...new Map(rules.map((rule) => [nameOf(rule), rule.whyClosed]))].flatMap(([about, why]) =>
+      why !== undefined && served.has(about) ? { part: 'pool', member: '', about, why } : [],
+    );
   };
   return {
     async ways(primary, signal) {
@@ -96,7 +103,7 @@ export function proxyTrials(
       return [
         ...(unwritable === undefined ? [] : [route(isFromMemory ? UNSAVED : file, unwritable)]),
         ...lost.map((path) => route(path, `PgBouncer needs ${path}, which is missing`)),
-        ...(await doomed(primary, ways, signal)),
+        ...(await checkPools(primary, ways, signal)),
         ...(await tryOtherEtcd(etcd, primary, signal)),
       ];
     },

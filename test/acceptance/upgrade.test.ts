@@ -10,7 +10,7 @@ import { eventually } from '../support/eventually.js';
 
 export const needsMachineAlone = 'clients write on all four hosts, while the packages are installed';
 
-const release: Release = { commit: '6554b12f61f53feeb8cb6a1f3bb7ff5f47bd530a', keepsDebiansPgbouncer: false };
+const release: Release = { commit: '076110972bcf457e3c1295e62be590cb36aae1ff', keepsDebiansPgbouncer: false };
 
 const patient = { timeoutMs: 600_000 };
 const builds = "select string_agg(build, ' ' order by build desc) from marks";

@@ -15,6 +15,7 @@ import type { PauseScope } from '../../src/domain/routing/bouncer.js';
 import { FakeLog } from '../fakes/log.js';
 import { Random } from '../torture/random.js';
 import type { PgBouncerVersion } from './binaries.js';
+import { noteLoginRules } from './login-rules.js';
 import { startPgBouncer } from './pgbouncer-server.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
@@ -101,6 +102,7 @@ describe(`awkward clients (seed ${seed}), in pauses that move them to another se
       const random = new Random(seed);
       for (let round = 1; round <= rounds; round++) {
         scope = round % 3 === 0 ? ['app', 'crowd_small', 'crowd_shared'] : 'all';
+        await noteLoginRules(bouncer, serverOf(round - 1));
         if (round % 2 === 0) {
           // A long transaction makes a switchover give up its pause, and try again.
           const blocker = new Client({ host, port, user: 'crowd', password: PASSWORD, database: 'app' });

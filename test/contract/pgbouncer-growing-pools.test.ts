@@ -197,6 +197,27 @@ for (const version of ['new', 'old'] as const) {
       assert.deepEqual(log.of(events.pgbouncerError), []);
     });
 
+    it('after a pause that is given up, an open transaction does not wait for the login of another pool', async () => {
+      await start(0);
+      const [writer, other] = [await connect(), await connect('other')];
+      await writer.query('BEGIN');
+      await bouncer.untilNoLogins('all', never);
+      await bouncer.hold('all', never);
+      // With TLS, each RELOAD of the old PgBouncer outdates the servers like this.
+      await server.console('RECONNECT app');
+      postgres.signal('SIGSTOP');
+      const waiting = other.query('SELECT 1');
+      await untilSomeoneWaits();
+      await bouncer.resume(never);
+      const began = performance.now();
+      await writer.query('COMMIT');
+      assert.ok(performance.now() - began < 2_000);
+      assert.equal(isGateGone(), false);
+      postgres.signal('SIGCONT');
+      await waiting;
+      await eventually(isGateGone);
+    });
+
     it('PgBouncer alone refuses the next statement, whatever its console is told', async () => {
       await start(0, { delaysPackets: false });
       const idle = await connect();

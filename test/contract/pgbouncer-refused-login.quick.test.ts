@@ -5,6 +5,7 @@ import type { Client } from 'pg';
 import type { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
 import { overrideChore } from '../../src/proxy/pools/override-chore.js';
 import { eventually } from '../support/eventually.js';
+import { noteLoginRules } from './login-rules.js';
 import { startPgBouncer } from './pgbouncer-server.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
@@ -20,18 +21,25 @@ interface Paused {
 
 // PgBouncer remembers a refused login until the pool's next one succeeds, and its console does not show that.
 for (const version of ['new', 'old'] as const) {
-  async function pauseAfterRefusal(t: TestContext): Promise<Paused> {
+  /** @param otherLimit adds a pool with an idle client, no connection, and this CONNECTION LIMIT */
+  async function pauseAfterRefusal(t: TestContext, otherLimit?: number): Promise<Paused> {
     const postgres = await startPostgres();
     t.after(() => postgres.stop());
     const admin = await postgres.connect();
     await admin.query('CREATE ROLE visitor LOGIN CONNECTION LIMIT 1');
+    await admin.query(`CREATE ROLE other LOGIN CONNECTION LIMIT ${otherLimit ?? -1}`);
+    const to = `host=127.0.0.1 port=${postgres.port} dbname=postgres`;
     const server = await startPgBouncer({
       version,
-      databases: `app = host=127.0.0.1 port=${postgres.port} dbname=postgres user=visitor`,
+      databases: `app = ${to} user=visitor\n${otherLimit === undefined ? '' : `other = ${to} user=other`}`,
       settings: 'server_login_retry = 0.1',
     });
     t.after(() => server.kill().then(() => server.stop()));
     const { bouncer } = server;
+    if (otherLimit !== undefined) {
+      await server.connect('other');
+      for (const command of ['PAUSE other', 'RESUME other']) await server.console(command);
+    }
     const [first, second] = [await server.connect('app'), await server.connect('app')];
 
     await first.query('BEGIN');
@@ -40,6 +48,7 @@ for (const version of ['new', 'old'] as const) {
     await first.query('COMMIT');
     await queued;
 
+    await noteLoginRules(bouncer, postgres);
     await bouncer.untilNoLogins('all', never);
     await bouncer.pause('all', never);
     // The session that the pause has closed may count a little longer.
@@ -76,6 +85,8 @@ for (const version of ['new', 'old'] as const) {
 
   it(`nor of a client that connects before its idle pool has logged in, with the ${version} PgBouncer`, async (t) => {
     const { postgres, bouncer, connect } = await pauseAfterRefusal(t);
+    // This moves no database.
+    await bouncer.reload(never);
     postgres.signal('SIGSTOP');
     await bouncer.resume(never);
     const thawing = delay(500).then(() => postgres.signal('SIGCONT'));
@@ -84,6 +95,19 @@ for (const version of ['new', 'old'] as const) {
         .then((client) => client.query('SELECT 1'))
         .finally(() => thawing),
     );
+  });
+
+  it(`nor beside a pool that was empty before the pause, with the ${version} PgBouncer`, async (t) => {
+    const { bouncer, first } = await pauseAfterRefusal(t, -1);
+    await bouncer.resume(never);
+    await assert.doesNotReject(first.query('SELECT 1'));
+  });
+
+  it(`an empty pool takes no connection of a limited role, with the ${version} PgBouncer`, async (t) => {
+    const { bouncer } = await pauseAfterRefusal(t, 1);
+    await bouncer.resume(never);
+    await delay(800);
+    assert.equal((await bouncer.pools(never)).find(({ user }) => user === 'other')?.servers, 0);
   });
 
   it(`no idle pool is woken during the next pause, with the ${version} PgBouncer`, async (t) => {
@@ -96,7 +120,7 @@ for (const version of ['new', 'old'] as const) {
     await assert.doesNotReject(first.query('SELECT 1'));
   });
 
-  it(`nor if other pools hold all connections of that role for a while, with the ${version} PgBouncer`, async (t) => {
+  it(`nor if other pools hold all connections of that role for an hour, with the ${version} PgBouncer`, async (t) => {
     const { postgres, bouncer, first } = await pauseAfterRefusal(t);
     const admin = await postgres.connect();
     const minimumAfterRound = async (): Promise<string> => {
@@ -106,6 +130,8 @@ for (const version of ['new', 'old'] as const) {
     await admin.query('ALTER ROLE visitor CONNECTION LIMIT 0');
     await bouncer.resume(never);
     await delay(1_500);
+    const now = performance.now.bind(performance);
+    t.mock.method(performance, 'now', () => now() + 3_600_000);
     const whileRefused = await minimumAfterRound();
     await admin.query('ALTER ROLE visitor CONNECTION LIMIT 1');
     await admin.end();

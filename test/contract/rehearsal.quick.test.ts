@@ -5,7 +5,7 @@ import { after, before, describe, it } from 'node:test';
 import type { ClientWay, Extent } from '../../src/domain/checks/rehearsal.js';
 import { checkServer } from '../../src/adapters/postgres/checkup/server-checkup.js';
 import { withConnection } from '../../src/adapters/postgres/client/connection.js';
-import { closedLogins } from '../../src/adapters/postgres/rehearsal/closed-logins.js';
+import { readLoginRules } from '../../src/adapters/postgres/rehearsal/login-rules.js';
 import { Knocker } from '../../src/adapters/postgres/rehearsal/knock.js';
 import { LocalTrials } from '../../src/adapters/postgres/rehearsal/local.js';
 import { tryReplication } from '../../src/adapters/postgres/rehearsal/replication.js';
@@ -264,12 +264,13 @@ describe('the way of the clients', () => {
     await primary.ask('CREATE ROLE "a clerk" LOGIN');
     const clients = [{ user: 'a clerk', database: 'closed' }];
     const why = async (): Promise<string> =>
-      (await withConnection(primary.options.local, 5_000, never, (one) => closedLogins(one, clients)))
-        .map((one) => one.why)
+      (await withConnection(primary.options.local, 5_000, never, (one) => readLoginRules(one, clients)))
+        .map((one) => one.whyClosed ?? (one.isLimited ? 'limited' : ''))
         .join();
     assert.equal(await why(), '');
     // Each of these takes precedence over the one before it.
     for (const [sql, expected] of [
+      ['ALTER DATABASE closed CONNECTION LIMIT 5', /^limited$/],
       ['REVOKE CONNECT ON DATABASE closed FROM PUBLIC', /privilege CONNECT/],
       ['ALTER DATABASE closed CONNECTION LIMIT 0', /database has CONNECTION LIMIT 0/],
       ['ALTER ROLE "a clerk" CONNECTION LIMIT 0', /role has CONNECTION LIMIT 0/],

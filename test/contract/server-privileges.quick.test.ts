@@ -6,7 +6,7 @@ import { askClients } from '../../src/adapters/postgres/client/clients.js';
 import { withConnection, type Connection } from '../../src/adapters/postgres/client/connection.js';
 import { PostgresRouteProbe } from '../../src/adapters/postgres/client/route-probe.js';
 import { rewind } from '../../src/adapters/postgres/data/rewind.js';
-import { closedLogins } from '../../src/adapters/postgres/rehearsal/closed-logins.js';
+import { readLoginRules } from '../../src/adapters/postgres/rehearsal/login-rules.js';
 import { LocalTrials } from '../../src/adapters/postgres/rehearsal/local.js';
 import { keepSettings } from '../../src/adapters/postgres/settings/keep-settings.js';
 import { grantMissing } from '../../src/adapters/postgres/settings/privileges.js';
@@ -93,7 +93,8 @@ describe("the privileges of pgcm's roles on a hardened server", () => {
     assert.match((await connected(grant)).join(), /pg_backend_pid\(\) TO pgcm_proxy/);
     await connected(async (proxy) => {
       assert.deepEqual(await askClients(proxy), [{ name: 'a', secret: 'b' }]);
-      assert.equal((await closedLogins(proxy, [{ user: 'pgcm', database: 'template1' }])).length, 1);
+      const [rule] = await readLoginRules(proxy, [{ user: 'pgcm', database: 'template1' }]);
+      assert.ok(rule?.whyClosed);
       await assert.rejects(proxy.query('TABLE pg_stat_activity'), /permission denied/);
     }, login);
   });

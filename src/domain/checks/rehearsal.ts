@@ -91,6 +91,16 @@ export interface ClientWay {
   readonly isServed?: boolean;
 }
 
+/** What PostgreSQL would do with a login after its password. */
+export interface LoginRule {
+  readonly user: string;
+  readonly database: string;
+  /** Set if it would turn the login away. */
+  readonly whyClosed: string | undefined;
+  /** Whether the role or the database has a CONNECTION LIMIT. */
+  readonly isLimited: boolean;
+}
+
 /** What a proxy can try. The methods throw only if the signal is aborted, except for `ways` and `proxies`. */
 export interface ProxyTrials {
   /** @throws PgcmError if a PgBouncer does not answer */

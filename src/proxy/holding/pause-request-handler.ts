@@ -212,13 +212,13 @@ export class PauseRequestHandler implements Service {
       if (signal.aborted) return;
       seen.isDecided = true;
       const error = describeError(thrown);
-      this.#log.error(
+      // If the RESUME has failed too, PgBouncer hangs. Further attempts would only stall the clients of other proxies.
+      const isBusy = attempt !== undefined && hasCode(thrown, 'timed-out') && !pauses.paused;
+      this.#log[isBusy ? 'warn' : 'error'](
         events.pauseRequestFailed,
         { switchover: id, error },
         'pgcm could not pause the clients for this switchover',
       );
-      // If the RESUME has failed too, PgBouncer hangs. Further attempts would only stall the clients of other proxies.
-      const isBusy = attempt !== undefined && hasCode(thrown, 'timed-out') && !pauses.paused;
       this.pause.set({ kind: 'failed', ...answer, error, ...(isBusy ? { busy: true } : {}) });
     } finally {
       this.#endOutageIfOver();

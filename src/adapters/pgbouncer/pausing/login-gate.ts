@@ -16,7 +16,7 @@ import {
 } from '../console-connection.js';
 import { multipliedBy } from '../../../util/time/limits.js';
 import { readConnectionLimits, type LimitCheck } from './connection-limits.js';
-import { isReady, MOST_POOLS_TO_WAKE, poolOf, type PoolWaker } from './pool-waker.js';
+import { isReady, poolOf, type PoolWaker } from './pool-waker.js';
 
 /** Just before TCP's fourth repetition of a packet. */
 const LONGEST_DELAY: Milliseconds = 2_800;
@@ -28,8 +28,34 @@ const WAKES_WITHIN: Milliseconds = 800;
 const hasWaiting = (pool: ConsoleRow): boolean => Number(pool['cl_waiting']) > 0;
 const isLoggingIn = (pool: ConsoleRow): boolean => Number(pool['sv_login']) > 0;
 
+const destinationsOf = (databases: readonly ConsoleRow[]): ReadonlyMap<unknown, string> =>
+  new Map(databases.map(({ name, host, port }) => [name, JSON.stringify([host, port])]));
+
+interface DelayedClient extends TcpPeer {
+  /** The `ptr` of the server that it had at the end of the pause. */
+  readonly link: unknown;
+}
+
 /** The pools that have yet to log in, each with the clients that PgBouncer could refuse until then. */
-type PendingPools = Map<string, TcpPeer[]>;
+type PendingPools = Map<string, DelayedClient[]>;
+
+/** Removes the clients that PgBouncer would serve now from `pools`, and returns them. */
+function takeServed(pools: PendingPools, servers: readonly ConsoleRow[]): readonly TcpPeer[] {
+  const ready = new Set(servers.filter(isReady).map(poolOf));
+  // A RELOAD can outdate the server of an open transaction. A full pool then logs in only after its COMMIT.
+  const inUse = new Set(servers.filter(({ state }) => state === 'active').map(({ ptr }) => ptr));
+  return [...pools].flatMap(([pool, clients]) => {
+    if (ready.has(pool)) {
+      pools.delete(pool);
+      return clients;
+    }
+    pools.set(
+      pool,
+      clients.filter(({ link }) => !inUse.has(link)),
+    );
+    return clients.filter(({ link }) => inUse.has(link));
+  });
+}
 
 /**
  * Keeps new statements away from PgBouncer between the RESUME and the first login of their pool. In that time, PgBouncer
@@ -44,13 +70,10 @@ export class LoginGate {
   readonly #closeTimeout: Limit;
   readonly #log: Log | undefined;
   readonly #problems = new LogOnce();
-  /** The pools whose connections the pause closes. */
-  readonly #emptied = new Set<string>();
   #hasIdlePools = false;
-  /**
-   * Whether a RELOAD has come in this pause. With a new host, PgBouncer itself makes new clients wait for a login.
-   * Otherwise the pause was given up, and transactions may be open.
-   */
+  /** Where the databases led when the pause began. */
+  #ledTo: ReadonlyMap<unknown, string> | undefined;
+  /** With a new host, PgBouncer itself makes new clients wait for a login. Otherwise transactions may be open. */
   #hasMoved = false;
   #isPaused = false;
   #isKnownToWork = false;
@@ -80,18 +103,9 @@ export class LoginGate {
     }
   }
 
-  /** Call this just before a pause, with the rows of SHOW SERVERS that it will close. */
-  noteServers(servers: readonly ConsoleRow[]): void {
-    for (const server of servers) this.#emptied.add(poolOf(server));
-  }
-
   /** Call this when a PAUSE has been sent. It protects the clients now, and the rule would keep their transactions open. */
   notePause(): void {
     this.#watching.abort();
-  }
-
-  noteReloadInPause(): void {
-    this.#hasMoved = true;
   }
 
   /** Call this when a pause has begun. */
@@ -99,7 +113,10 @@ export class LoginGate {
     if (this.#isPaused) return;
     this.#isPaused = true;
     const prepare = async (): Promise<void> => {
-      const lists = await this.#console.ask('SHOW LISTS', new AbortController().signal);
+      const { signal } = new AbortController();
+      const databases = await this.#console.ask('SHOW DATABASES', signal);
+      if (this.#isPaused) this.#ledTo = destinationsOf(databases);
+      const lists = await this.#console.ask('SHOW LISTS', signal);
       // The console is a pool too.
       const isUsed = lists.some(({ list, items }) => list === 'pools' && Number(items) > 1);
       if (isUsed && this.#isPaused) this.#gate.prepare();
@@ -129,7 +146,7 @@ export class LoginGate {
     } finally {
       this.#gate.dismiss();
       if (pools.size > 0) this.#opening = this.#open(pools, this.#hasMoved, watching.signal);
-      this.#hasMoved = false;
+      this.#ledTo = undefined;
     }
   }
 
@@ -142,11 +159,16 @@ export class LoginGate {
       const isPaused = paused === 'all' || paused.includes(String(client['database']));
       if (isPaused && client['state'] === 'waiting') pools.set(poolOf(client), []);
     }
-    const idle = this.#toWake(clients, databases).filter((pool) => !pools.has(pool));
-    this.#emptied.clear();
+    const idle = this.#waker.choose(clients, databases);
     this.#hasIdlePools = idle.length > 0;
     for (const pool of idle) pools.set(pool, []);
     if (pools.size === 0) return;
+    const [before, now] = [this.#ledTo, destinationsOf(databases)];
+    this.#hasMoved =
+      before !== undefined &&
+      clients
+        .filter((client) => pools.has(poolOf(client)))
+        .every(({ database }) => before.get(database) !== now.get(database));
     // PgBouncer refuses no client that waits. One that has a server can still lose it before the RESUME.
     const spared: TcpPeer[] = [];
     for (const client of clients) {
@@ -154,7 +176,7 @@ export class LoginGate {
       const delayed = pools.get(poolOf(client));
       const isSafe = client['state'] === 'waiting' || (this.#hasMoved && Boolean(client['link']));
       if (delayed === undefined || isSafe) spared.push(peer);
-      else delayed.push(peer);
+      else delayed.push({ ...peer, link: client['link'] });
     }
     await (this.#closing = this.#gate.close(spared, LONGEST_DELAY));
     // With this answer, PgBouncer has also read the statements that passed just before.
@@ -162,23 +184,13 @@ export class LoginGate {
     this.#problems.settle('gate');
   }
 
-  /** An idle pool would refuse its next statement, however late that comes. */
-  #toWake(clients: readonly ConsoleRow[], databases: readonly ConsoleRow[]): readonly string[] {
-    const used = new Set(clients.map(poolOf));
-    // An entry with `user=` would log in even without clients.
-    const forced = databases.flatMap(({ name: database = '', force_user: user }) =>
-      user ? poolOf({ database, user }) : [],
-    );
-    // The console is a pool too.
-    if (new Set([...used, ...forced]).size - 1 > MOST_POOLS_TO_WAKE) return [];
-    return [...this.#emptied].filter((pool) => used.has(pool));
-  }
-
   /** Each client with the user of its pool. A database entry with `user=` has one pool for all who log in. */
   async #clients(databases: readonly ConsoleRow[], signal: AbortSignal): Promise<readonly ConsoleRow[]> {
     const forced = new Map(databases.map((row) => [row['name'], row['force_user']]));
     const clients = await this.#console.ask('SHOW CLIENTS', signal);
-    return clients.map((client) => ({ ...client, user: forced.get(client['database']) ?? client['user'] }));
+    return clients
+      .filter(({ state }) => !String(state).endsWith('cancel_req'))
+      .map((client) => ({ ...client, user: forced.get(client['database']) ?? client['user'] }));
   }
 
   async #open(pools: PendingPools, hasMoved: boolean, interrupt: AbortSignal): Promise<void> {
@@ -188,7 +200,7 @@ export class LoginGate {
     if (this.#hasIdlePools) await this.#waker.begin(signal).catch(warn);
     await Promise.allSettled([this.#untilLoggedIn(pools, hasMoved, interrupt, signal), this.#closing]);
     // The next attempt to pause may have kept these pools from logging in.
-    for (const pool of pools.keys()) this.#emptied.add(pool);
+    this.#waker.noteEmptied(pools.keys());
     await Promise.all([
       this.#gate.open(signal).catch(warn),
       // The proxy's round of the pools repeats this.
@@ -210,9 +222,7 @@ export class LoginGate {
     const haveLoggedIn = async (): Promise<boolean> => {
       if (interrupt.aborted) return true;
       const servers = await this.#console.ask('SHOW SERVERS', signal);
-      const ready = new Set(servers.filter(isReady).map(poolOf));
-      const served = [...ready].flatMap((pool) => pools.get(pool) ?? []);
-      for (const pool of ready) pools.delete(pool);
+      const served = takeServed(pools, servers);
       if (pools.size === 0) return true;
       const all = await this.#console.ask('SHOW POOLS', signal);
       const left = all.filter((pool) => pools.has(poolOf(pool)) && (hasWaiting(pool) || isWaking(pool)));

@@ -1,3 +1,4 @@
+import type { LoginRule } from '../../../domain/checks/rehearsal.js';
 import type { Overrides } from '../../../domain/routing/overrides.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
@@ -8,9 +9,9 @@ import { readConnectionLimits } from './connection-limits.js';
 const WAKING = { min_pool_size: (usual: string): string => (usual === '0' ? '1' : usual) };
 
 /** The setting applies to all pools. More could exceed this host's usual share of max_connections. */
-export const MOST_POOLS_TO_WAKE = 40;
+const MOST_POOLS_TO_WAKE = 40;
 
-/** Long enough for other pools to close the connections of a burst. PgBouncer tries three times a second. */
+/** For a pool without a known CONNECTION LIMIT, whose login may never succeed. PgBouncer tries three times a second. */
 const KEEPS_TRYING: Milliseconds = 120_000;
 
 export const poolOf = ({ database, user }: ConsoleRow): string => JSON.stringify([database, user]);
@@ -24,12 +25,49 @@ export class PoolWaker {
   readonly #console: ConsoleClient;
   readonly #overrides: Overrides;
   readonly #adminDatabase: string;
+  /** The pools whose connections a pause has closed. */
+  readonly #emptied = new Set<string>();
+  #rules: readonly LoginRule[] = [];
   #endsAt: Milliseconds | undefined;
 
   constructor(console: ConsoleClient, overrides: Overrides, adminDatabase: string) {
     this.#console = console;
     this.#overrides = overrides;
     this.#adminDatabase = adminDatabase;
+  }
+
+  noteRules(rules: readonly LoginRule[]): void {
+    this.#rules = rules;
+  }
+
+  noteEmptied(pools: Iterable<string>): void {
+    for (const pool of pools) this.#emptied.add(pool);
+  }
+
+  /**
+   * Call this once, at the end of a pause.
+   * @returns the idle pools that the pause has emptied, or none if `begin` could harm another pool
+   */
+  choose(clients: readonly ConsoleRow[], databases: readonly ConsoleRow[]): readonly string[] {
+    const emptied = new Set(this.#emptied);
+    this.#emptied.clear();
+    const used = new Set(clients.map(poolOf));
+    const waiting = new Set(clients.filter(({ state }) => state === 'waiting').map(poolOf));
+    // An entry with `user=` logs in even without clients.
+    const forced = databases.flatMap(({ name: database, force_user: user }) =>
+      user ? { database, user } : [],
+    );
+    const reached = new Map(
+      [...clients, ...forced]
+        .filter(({ database }) => database !== this.#adminDatabase)
+        .map((pool) => [poolOf(pool), pool]),
+    );
+    if (reached.size > MOST_POOLS_TO_WAKE) return [];
+    // A pool that was empty anyway must not take a connection that another one needs, or be refused.
+    for (const [name, pool] of reached) {
+      if (!emptied.has(name) && !waiting.has(name) && this.#accessOf(pool, databases) !== 'free') return [];
+    }
+    return [...emptied].filter((pool) => used.has(pool) && !waiting.has(pool));
   }
 
   begin(signal: AbortSignal): Promise<void> {
@@ -47,13 +85,13 @@ export class PoolWaker {
     const endsAt = this.#endsAt;
     if (endsAt === undefined) return;
     const wasSuspended = this.#overrides.stateOf('idle-pools') === 'none';
-    const isDone = monotonic() >= endsAt || (await this.#haveAllLoggedIn(signal));
+    const isDone = await this.#isDone(monotonic() >= endsAt, signal);
     if (this.#endsAt !== endsAt) return;
     if (isDone) this.#endsAt = undefined;
     if (isDone || wasSuspended) await this.#overrides.declare('idle-pools', isDone ? {} : WAKING, signal);
   }
 
-  async #haveAllLoggedIn(signal: AbortSignal): Promise<boolean> {
+  async #isDone(isLate: boolean, signal: AbortSignal): Promise<boolean> {
     const servers = await this.#console.ask('SHOW SERVERS', signal);
     const served = new Set(servers.filter(isReady).map(poolOf));
     const empty = (await this.#console.ask('SHOW POOLS', signal))
@@ -62,6 +100,16 @@ export class PoolWaker {
     if (empty.length === 0) return true;
     // At PgBouncer's own limits, an idle pool does not even try.
     const isAtLimit = await readConnectionLimits(this.#console, signal);
-    return empty.every((pool) => isAtLimit(pool, servers));
+    const trying = empty.filter((pool) => !isAtLimit(pool, servers));
+    if (!isLate) return trying.length === 0;
+    const databases = await this.#console.ask('SHOW DATABASES', signal);
+    return !trying.some((pool) => this.#accessOf(pool, databases) === 'limited');
+  }
+
+  #accessOf(pool: ConsoleRow, databases: readonly ConsoleRow[]): 'free' | 'limited' | 'doubtful' {
+    const database = databases.find(({ name }) => name === pool['database'])?.['database'];
+    const rule = this.#rules.find((one) => one.user === pool['user'] && one.database === database);
+    if (rule === undefined || rule.whyClosed !== undefined) return 'doubtful';
+    return rule.isLimited ? 'limited' : 'free';
   }
 }

@@ -1,9 +1,8 @@
-import type { ClientWay } from '../../../domain/checks/rehearsal.js';
+import type { ClientWay, LoginRule } from '../../../domain/checks/rehearsal.js';
 import { textOf, type Connection } from '../client/connection.js';
 
 /** PostgreSQL checks these things after the password, and only at a login. Every role may read them. */
-const CLOSED = `
-  SELECT * FROM (
+const RULES = `
     SELECT c.role, c.database, CASE
       WHEN r.oid IS NULL THEN 'the role does not exist'
       WHEN d.oid IS NULL THEN 'the database does not exist'
@@ -14,22 +13,23 @@ const CLOSED = `
       WHEN r.rolconnlimit = 0 THEN 'the role has CONNECTION LIMIT 0'
       WHEN d.datconnlimit = 0 THEN 'the database has CONNECTION LIMIT 0'
       WHEN NOT has_database_privilege(r.oid, d.oid, 'CONNECT') THEN 'the role lacks the privilege CONNECT'
-      END AS why
+      END AS why,
+      NOT r.rolsuper AND (r.rolconnlimit > 0 OR d.datconnlimit > 0) AS is_limited
     FROM unnest($1::text[], $2::text[]) AS c (role, database)
-    LEFT JOIN pg_roles r ON r.rolname = c.role LEFT JOIN pg_database d ON d.datname = c.database) AS found
-  WHERE why IS NOT NULL ORDER BY 1, 2`;
+    LEFT JOIN pg_roles r ON r.rolname = c.role LEFT JOIN pg_database d ON d.datname = c.database
+    ORDER BY 1, 2`;
 
 export type Client = NonNullable<ClientWay['client']>;
 
-/** Those of these clients that PostgreSQL would turn away after their password, and why. */
-export async function closedLogins(
+export async function readLoginRules(
   connection: Pick<Connection, 'query'>,
   clients: readonly Client[],
-): Promise<readonly (Client & { readonly why: string })[]> {
+): Promise<readonly LoginRule[]> {
   const names = [clients.map(({ user }) => user), clients.map(({ database }) => database)];
-  return (await connection.query(CLOSED, names)).map(({ role, database, why }) => ({
+  return (await connection.query(RULES, names)).map(({ role, database, why, is_limited: isLimited }) => ({
     user: textOf(role),
     database: textOf(database),
-    why: textOf(why),
+    whyClosed: why === null ? undefined : textOf(why),
+    isLimited: isLimited === true,
   }));
 }

@@ -1,6 +1,6 @@
 # Installs pgcm, creates a cluster, and adds each host of the inventory that is not yet in it. See docs/ansible.md.
 - name: Install pgcm
-  hosts: pgcm_database:pgcm_app
+  hosts: pgcm_database:pgcm_witness:pgcm_app
   become: true
   gather_facts: false
   vars:
@@ -61,6 +61,11 @@
         install_recommends: true
       when: not pgcm_joined.stat.exists and 'pgcm_database' in group_names
 
+    - name: Install the programs of a witness
+      ansible.builtin.apt:
+        name: [etcd-server, etcd-client]
+      when: not pgcm_joined.stat.exists and 'pgcm_witness' in group_names
+
     - name: Let apt update the key of the repository
       ansible.builtin.apt:
         name: pgcm-archive-keyring
@@ -72,7 +77,7 @@
       ansible.builtin.fail:
         msg: >-
           No cluster was created, because there may be one already: a database host has not answered, or an
-          application host belongs to a cluster. Include all database hosts in the run. If they are lost,
+          application host or a witness belongs to a cluster. Include all database hosts in the run. If they are lost,
           see "If all hosts are lost" in docs/backups.md.
       when:
         - members | length == 0
@@ -88,24 +93,27 @@
       ansible.builtin.command:
         cmd: >-
           sh -c 'exec pgcm init "$@" </dev/null >/dev/null' sh
-          {{ '--postgres-version ' ~ major if major else '' }} {{ pgcm_flags | default('') }}
+          {{ '--postgres-version ' ~ major if major else '' }}
+          {{ '--postgres-data-dir ' ~ (pgcm_postgres_data_dir | quote) if pgcm_postgres_data_dir | default('') else '' }}
+          {{ '--postgres-port ' ~ pgcm_postgres_port if pgcm_postgres_port | default('') else '' }}
+          {{ pgcm_flags | default('') }}
       when: inventory_hostname == pgcm_via and not pgcm_joined.stat.exists
       any_errors_fatal: true
 
 - name: Add the other hosts
-  hosts: pgcm_database:pgcm_app
+  hosts: pgcm_database:pgcm_witness:pgcm_app
   become: true
   gather_facts: false
   # Each host gets its token when its turn comes, because a copy of the data can outlast a token.
   serial: 1
   vars:
-    kind: "{{ '' if 'pgcm_database' in group_names else '--app' }}"
+    kind: "{{ '' if 'pgcm_database' in group_names else '--witness' if 'pgcm_witness' in group_names else '--app' }}"
   tasks:
     - name: Add this host
       when: inventory_hostname != pgcm_via and not pgcm_joined.stat.exists
       block:
         - name: Create a token
-          ansible.builtin.command: pgcm token --json --hosts 1 {{ kind }}
+          ansible.builtin.command: pgcm token --json --hosts 1 {{ kind if kind == '--app' else '' }}
           delegate_to: '{{ pgcm_via }}'
           register: pgcm_token
           failed_when: false

@@ -148,6 +148,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     examples: [
       'pgcm init',
       'pgcm init --postgres-version 18',
+      'pgcm init --postgres-data-dir /srv/pgcm/data --postgres-port 5433',
       'pgcm init --existing /var/lib/postgresql/17/main --dry-run',
       'pgcm init --from-backup pgcm-kit.json --follow --delay 1h',
     ],

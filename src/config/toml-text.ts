@@ -121,17 +121,16 @@ function without(text: string, { start, end }: Token): string {
   return text.slice(0, start - indent.length) + text.slice(end + rest.length);
 }
 
-/** Sets a top-level option to a string, or removes it if `value` is undefined. Everything else stays as it is. */
-export function withText(text: string, option: string, value: string | undefined): string {
+/** Sets a top-level option to a string or a number, or removes it if `value` is undefined. Everything else stays as it is. */
+export function withText(text: string, option: string, value: string | number | undefined): string {
+  const written = typeof value === 'string' ? tomlString(value) : String(value);
   const all = [...topLevel(text)].map(([key, tokens]) => ({ key, tokens }));
   const { tokens = [] } = all.find((one) => one.key === option && one.tokens[1]?.text === '=') ?? {};
   const [key, , first] = tokens;
   const end = tokens.at(-1)?.end ?? 0;
   if (key !== undefined && first !== undefined) {
     if (value === undefined) return without(text, { ...key, end });
-    return unquoted(first.text) === value
-      ? text
-      : text.slice(0, first.start) + tomlString(value) + text.slice(end);
+    return unquoted(first.text) === value ? text : text.slice(0, first.start) + written + text.slice(end);
   }
   if (value === undefined) return text;
   // Below the first table, the line would belong to that table.
@@ -139,5 +138,5 @@ export function withText(text: string, option: string, value: string | undefined
   const at = table === undefined ? text.length : table - (indentOf(text, table)?.length ?? 0);
   const newline = text.match(LINE_END)?.[0] ?? '\n';
   const before = text.slice(0, at).replace(/[^\r\n]$/, `$&${newline}`);
-  return `${before}${option} = ${tomlString(value)}${newline}${text.slice(at)}`;
+  return `${before}${option} = ${written}${newline}${text.slice(at)}`;
 }

@@ -10,6 +10,8 @@ import { localVip } from './programs/virtual-address.js';
 export interface Host {
   readonly name: string;
   readonly address: string;
+  /** Only in `pgcm init` and `pgcm join`: the name that was resolved to the address. */
+  readonly dnsName?: string;
 }
 
 /**

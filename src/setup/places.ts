@@ -28,6 +28,8 @@ export const places = {
   bridge: `${folder}/tls/bridge.crt`,
   /** The further names in the certificate of a database host. A renewal must work without etcd. */
   names: `${folder}/tls/names`,
+  /** The name that was given as --member-address. Every certificate of this host has it. */
+  dnsName: `${folder}/tls/dns-name`,
   repositoryKeys: `${folder}/repository.keys`,
   /** PostgreSQL settings for this host only. The main postgresql.conf includes this file. */
   postgresSettings: `${folder}/postgresql.conf`,
@@ -43,6 +45,8 @@ export const places = {
   kit: `${folder}/recovery-kit`,
   /** Exists only on a follower. */
   follower: `${folder}/follower`,
+  /** The data directory and the port that were chosen for a follower's takeover. */
+  followerChoice: `${folder}/follower.json`,
   /** Exists only on a witness. */
   witness: `${folder}/witness`,
   /** A witness has no state directory. */
@@ -78,7 +82,7 @@ export const places = {
   bouncerDropIn: '/etc/systemd/system/pgbouncer.service.d/10-pgcm.conf',
 } as const;
 
-/** The TCP ports that must be reachable from other hosts. */
+/** The TCP ports of pgcm's services. */
 export const ports = {
   bouncer: 6432,
   sessionBouncer: 6433,
@@ -87,5 +91,7 @@ export const ports = {
   etcdMembers: 2380,
   api: 8080,
   join: 8631,
+  superviseHttp: 8632,
+  proxyHttp: 8633,
   endpointChecks: 8634,
 } as const;

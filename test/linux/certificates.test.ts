@@ -160,6 +160,15 @@ describe('a new certificate', () => {
     assert.equal(await disk.renew(), false);
   });
 
+  it('keeps the DNS name of the setup, and gets a corrected address', async () => {
+    const [disk, authority] = [new Disk(), await newAuthority(never)];
+    const host = { name: 'pg01', address: '10.0.0.99', dnsName: 'pg01.example.com' };
+    await signOwnCertificate(disk as unknown as System, authority, host, never);
+    assert.deepEqual([await disk.renew(), await disk.renew()], [true, false]);
+    const cert = new X509Certificate(disk.shown);
+    assert.ok(cert.checkHost('pg01.example.com') && cert.checkIP('10.0.0.1'));
+  });
+
   it('gets the further names, once', async () => {
     const disk = new Disk();
     await disk.renew(await newAuthority(never));

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { rm } from 'node:fs/promises';
+import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { afterEach, beforeEach, it } from 'node:test';
 import { replaceData } from '../../src/adapters/postgres/data/replace-data.js';
@@ -149,6 +149,24 @@ it('a deletion that fails leaves nothing that looks like complete data', async (
   disk.link('state/places/side/9', 'loop/pgcm-1');
   await assert.rejects(dropData(disk.options, disk.at('side')), { code: 'ELOOP' });
   assert.deepEqual([disk.has('side/global'), disk.has('side/global/pg_control')], [true, false]);
+});
+
+it('no data goes under the mount point of a missing volume', async () => {
+  const { stateDirectory } = disk.options;
+  const copy = (data: string): Promise<void> =>
+    replaceData(
+      { ...disk.options, dataDirectory: disk.at(data) },
+      mayReplace,
+      () => Promise.reject(new Error('begun')),
+      never,
+    );
+  await mkdir(stateDirectory, { recursive: true });
+  await writeFile(`${stateDirectory}/volume`, `${disk.at('volume')}\n`);
+  await assert.rejects(copy('volume/data'), /volume is not mounted/);
+  assert.equal(disk.has('volume'), false);
+  await assert.rejects(copy('moved/data'), /begun/);
+  disk.put('volume/data/PG_VERSION');
+  await assert.rejects(copy('volume/data'), /begun/);
 });
 
 it('data that cannot be moved as a whole is not replaced', async () => {

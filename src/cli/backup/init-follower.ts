@@ -12,6 +12,7 @@ import type { CommandContext } from '../context.js';
 import { printResult, textOutput } from '../setup/results.js';
 import { showPlan } from '../setup/setup.js';
 import { showFollower } from '../status/follower.js';
+import { describePlace } from '../../setup/init/first-place.js';
 
 /** `pgcm init --from-backup KIT --follow`. It asks for all that a takeover needs, so that nothing is missing on that day. */
 export async function initFollower(
@@ -38,6 +39,7 @@ export async function initFollower(
       'existing',
     ),
   );
+  stdout.write(await describePlace(given, secrets.place));
   const steps = [
     followStep(given, backup, secrets, [
       ...(flags?.has('delay') === true ? [`--delay=${formatDuration(config.delay)}`] : []),

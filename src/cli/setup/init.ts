@@ -11,7 +11,7 @@ import { readSecrets } from '../../setup/certificates/cluster-secrets.js';
 import { connectionString } from '../../setup/programs/database-host.js';
 import { examine } from '../../setup/init/existing.js';
 import { initSteps } from '../../setup/init/init.js';
-import type { FromBackup } from '../../setup/init/init-options.js';
+import type { ChosenPlace, FromBackup } from '../../setup/init/init-options.js';
 import { requirePackage } from '../../setup/installation.js';
 import { md5Warning } from '../../setup/init/md5-roles.js';
 import { places } from '../../setup/places.js';
@@ -24,7 +24,7 @@ import { describeChanges } from '../../setup/takeover/changes.js';
 import { kitText } from '../backup/kit.js';
 import { requireWholeSource, sourceKit } from '../backup/source.js';
 import { firstTarget, targetInWords } from '../backup/target.js';
-import type { Command, CommandOutput } from '../context.js';
+import type { Command, CommandContext, CommandOutput } from '../context.js';
 import { describeTarget } from '../../domain/backup/restore-target.js';
 import type { TokenKind } from '../../setup/join/tokens.js';
 import { invite, printResult, textOutput, type Invitation } from './results.js';
@@ -34,6 +34,9 @@ import { unreadableEtcdFiles } from '../../setup/preconditions/files.js';
 import { refuseFor } from '../../setup/takeover/obstacles.js';
 import { requireNoFollower } from '../../setup/init/follower.js';
 import { initFollower, requireFittingFlags } from '../backup/init-follower.js';
+import { isSettled, keepFinishedHost } from '../../setup/init/correction.js';
+import { checkAddress } from '../../setup/init/given-address.js';
+import type { Host } from '../../setup/host.js';
 
 export const run: Command<'init'> = async (context) => {
   const [{ config, flags, signal }, stdout] = [context, textOutput(context)];
@@ -42,12 +45,7 @@ export const run: Command<'init'> = async (context) => {
   requireRoot('init');
   const system = new System(signal);
   await requirePackage(system, 'init');
-  const found = await thisHost(config);
-  const { host, warning } =
-    config['member-address'] === '' && !follows
-      ? await chooseAddress(found, (question) => askBriefly(question, context))
-      : { host: found, warning: '' };
-  context.stderr.write(warning);
+  const host = follows ? await thisHost(config) : await firstHost(context, system);
   const isFlag = flags?.has('vip') === true;
   const last = await vipSteps(config.vip, { isFlag, host, system }, signal);
   requireWholeSource(config, flags);
@@ -67,6 +65,7 @@ export const run: Command<'init'> = async (context) => {
     backup,
     listen,
     postgresVersion,
+    chosen: await chosenPlace(context, system),
   };
   if (backup === undefined) await requireNoFollower(system);
   else if (follows) return initFollower(context, given, backup);
@@ -116,6 +115,7 @@ Other clients:     host ${reached}, port 6432. The password of the role "app" is
   stdout.write(`
 The cluster is up. Add two more hosts, so that it survives the loss of a host. On each new host, install pgcm and run:
   ${tokens.database.command}
+The third host can be a small one without data: add --witness there.
 
 On each host with an application, run:
   ${tokens.app.command}
@@ -131,6 +131,34 @@ ${await howToConnect(system, signal)}${listen ? `\n${await describeListening(sys
   printResult(context, { result: 'done', ...host, kind: 'database' }, steps, tokens);
   return 0;
 };
+
+async function firstHost(context: CommandContext<'init'>, system: System): Promise<Host> {
+  const { config, stderr, signal } = context;
+  const found = await thisHost(config);
+  const wanted =
+    config['member-address'] === ''
+      ? await chooseAddress(found, (question) => askBriefly(question, context))
+      : await checkAddress(found);
+  const { host, warning } = await keepFinishedHost(system, wanted.host, signal);
+  if (host.address.includes(':') && externalEtcd(config) === undefined)
+    throw new PgcmError('usage', "--member-address: pgcm's own etcd needs an IPv4 address");
+  stderr.write(warning || wanted.warning);
+  return host;
+}
+
+async function chosenPlace({ config, flags }: CommandContext<'init'>, system: System): Promise<ChosenPlace> {
+  // Once there is a database, the configuration file describes it, and asks for nothing.
+  const onlyFlags = config.existing !== '' || (await isSettled(system));
+  const isSet = (name: 'postgres-data-dir' | 'postgres-port'): boolean =>
+    flags?.has(name) === true || (!onlyFlags && config[name] !== options[name].default);
+  const dataDirectory = (isSet('postgres-data-dir') && config['postgres-data-dir']) || undefined;
+  const port = isSet('postgres-port') ? config['postgres-port'] : undefined;
+  if (config.existing === '' || (dataDirectory ?? port) === undefined) return { dataDirectory, port };
+  throw new PgcmError(
+    'usage',
+    'with --existing, the server keeps its data directory and its port. Leave out --postgres-data-dir and --postgres-port',
+  );
+}
 
 async function fromBackup(config: ConfigOf<'init'>, stdout: CommandOutput): Promise<FromBackup | undefined> {
   const { 'from-backup': path, to, force, existing, clone, follow } = config;

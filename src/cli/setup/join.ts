@@ -18,6 +18,8 @@ import { requireVersions } from '../../setup/versions.js';
 import { unreadableEtcdFiles } from '../../setup/preconditions/files.js';
 import { refuseFor } from '../../setup/takeover/obstacles.js';
 import { requireNoFollower } from '../../setup/init/follower.js';
+import { correctionSteps } from '../../setup/init/correction.js';
+import { checkAddress } from '../../setup/init/given-address.js';
 
 export const run: Command<'join'> = async (context) => {
   const [{ config, signal }, stdout] = [context, textOutput(context)];
@@ -38,7 +40,11 @@ export const run: Command<'join'> = async (context) => {
       { cause },
     );
   });
-  const host = await thisHost(config, address);
+  const found = await thisHost(config, address);
+  // Nobody connects to an application host at this address.
+  const { host, warning } =
+    app || config['member-address'] === '' ? { host: found, warning: '' } : await checkAddress(found);
+  context.stderr.write(warning);
   const system = new System(signal);
   await requirePackage(system, 'join');
   if (await system.exists(places.movingIn)) {
@@ -67,7 +73,10 @@ export const run: Command<'join'> = async (context) => {
   let survival = '';
   const steps = app
     ? appSteps(given)
-    : (witness ? witnessSteps : databaseSteps)(given, (text) => (survival += text));
+    : [
+        ...(await correctionSteps(given, 'join')),
+        ...(witness ? witnessSteps : databaseSteps)(given, (text) => (survival += text)),
+      ];
   stdout.write(`${host.name} (${host.address}) is joining the cluster of ${via}.\n\n`);
   const kind = app ? 'app' : witness ? 'witness' : 'database';
   if (config['dry-run']) {

@@ -64,7 +64,8 @@ export const managerOptions = {
     commands: [...native, 'init', 'join', 'token', 'renew', 'upkeep', 'vip', 'repair-etcd'],
     explain:
       'Only with cluster-manager = "native": the IP address at which clients and other members reach this ' +
-      'host. Needed if this host has several IPv4 addresses.',
+      'host. Needed if this host has several IPv4 addresses. pgcm init and pgcm join also take a DNS name. ' +
+      "They resolve it once, and put it into the host's certificate.",
   }),
   'silence-timeout': option({
     kind: duration(),

@@ -14,8 +14,8 @@ export const postgresOptions = {
   'postgres-port': option({
     kind: port(),
     default: 5432,
-    commands: [...native, 'adopt', 'cluster-config', 'stop-postgres'],
-    explain: 'The port of the local PostgreSQL.',
+    commands: ['init', ...native, 'adopt', 'cluster-config', 'stop-postgres'],
+    explain: 'The port of the local PostgreSQL. Hosts that join get the one that pgcm init was given.',
   }),
   'postgres-user': option({
     kind: text({ empty: 'refused' }),
@@ -89,9 +89,10 @@ export const postgresOptions = {
   'postgres-data-dir': option({
     kind: path('allowed'),
     default: '',
-    commands: ['leave', ...native, 'adopt', 'cluster-config', 'stop-postgres'],
+    commands: ['init', 'leave', ...native, 'adopt', 'cluster-config', 'stop-postgres'],
     explain:
-      'The data directory of the local PostgreSQL. If pgcm runs PostgreSQL, you must set this option. If ' +
+      'The data directory of the local PostgreSQL. For pgcm init, the default is /var/lib/postgresql/VERSION/pgcm, ' +
+      'and hosts that join get the same path. Otherwise, if pgcm runs PostgreSQL, you must set this option. If ' +
       'pgcm does not run PostgreSQL, the default is the directory that PostgreSQL or the cluster manager ' +
       'reports. In that case, pgcm supervise uses the directory for one purpose only: it reads pg_control ' +
       'to check whether an old primary can rejoin as a standby.',

@@ -48,6 +48,7 @@ import { mustKeep } from '../../domain/permits/kept-data.js';
 import { FailedCopy } from '../../domain/replication/failed-copy.js';
 import { unfinishedWork } from '../../adapters/postgres/data/state-files.js';
 import { requireNoSuccessor } from '../backup/successor.js';
+import { requireVolume } from '../../adapters/postgres/disk/volume.js';
 
 /** Failovers can use up timelines while a restore is prepared. */
 export const TIMELINES_AHEAD = 16;
@@ -195,6 +196,7 @@ export class MemberData {
   /** Checks that a restore of the cluster can be prepared here, and changes nothing. */
   async examine({ target, record }: ClusterRestore, signal: AbortSignal): Promise<RestoreRoute> {
     const options = this.#options;
+    await requireVolume(options);
     await requireMovable(options);
     await requireSandbox(options, signal);
     const route = await findRoute(this.#tool, target, signal, record);

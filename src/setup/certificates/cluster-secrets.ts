@@ -21,6 +21,8 @@ export const clusterSecrets = z.looseObject({
     /** The path of postgresql.conf, or an empty string if the file is in the data directory. */
     configFile: z.string(),
     port: z.number().int(),
+    /** Only for a data directory that was chosen in `pgcm init`: the mount point of its file system on that host. */
+    volume: z.string().startsWith('/').optional(),
     /** The folder of the socket, unless it is /var/run/postgresql. */
     socketDir: z.string().startsWith('/').optional(),
     /** Folders that PostgreSQL needs, but does not create. Debian's service creates them before each start. */

@@ -1,4 +1,5 @@
 import { X509Certificate } from 'node:crypto';
+import { isIPv4 } from 'node:net';
 import { hostname } from 'node:os';
 import {
   DATABASE_HOST,
@@ -66,7 +67,12 @@ export async function signOwnCertificate(
   isForced = false,
 ): Promise<boolean> {
   const known = await system.read(places.postgresCert);
+  const storedName = (await system.read(places.dnsName))?.trim() ?? '';
+  const dnsName = host.dnsName ?? storedName;
   const further = [
+    // A second run of the setup may have another address.
+    ...(isIPv4(host.address) ? [host.address] : []),
+    ...(dnsName.match(/\S+/g) ?? []),
     ...((await system.read(places.names))?.match(/\S+/g) ?? []),
     ...(await listenAddresses(system, signal)),
   ];
@@ -83,9 +89,11 @@ export async function signOwnCertificate(
       sent.join('') === chain
     );
   };
-  if (!isForced && known !== undefined && isCurrent(known)) return false;
+  const isNewName = dnsName !== storedName;
+  if (!isForced && !isNewName && known !== undefined && isCurrent(known)) return false;
   const key = await ownKey(system);
   const cert = await sign(authority, publicKeyOf(key), databaseSubject(host, further), signal, known);
+  if (isNewName) await system.write(places.dnsName, `${dnsName}\n`, worldReadable);
   await system.write(places.ca, authority.cert, worldReadable);
   await system.write(places.caKey, authority.key, onlyJoinService);
   await system.write(places.cert, cert, worldReadable);

@@ -6,7 +6,8 @@ import { ownAddresses, type Host } from '../host.js';
 const LOCAL_BRIDGE = /^(docker|br-[\da-f]{12}|podman|cni|flannel|cilium|kube-|virbr|lx[cd]br|incusbr)/;
 
 /**
- * On a host with a public and a private address, the default route says little about the cluster's network.
+ * On a host with a public and a private address, the default route says little about the cluster's network. With
+ * only private addresses, it is a fair guess, and a warning is enough.
  * @param ask returns undefined if nobody answers. The host then keeps its address.
  */
 export async function chooseAddress(
@@ -16,12 +17,11 @@ export async function chooseAddress(
 ): Promise<{ readonly host: Host; readonly warning: string }> {
   const inner = own.filter((one) => !isPublic(one) && !one.startsWith('169.254.'));
   const all = [...inner, ...own.filter(isPublic)];
-  if (inner.length === 0 || inner.length === all.length) return { host, warning: '' };
+  if (inner.length === 0 || all.length === 1) return { host, warning: '' };
   const describe = (one: string): string => `${one} (${isPublic(one) ? 'public' : 'private'})`;
   const choices = all.map((one, at) => `  ${at + 1}. ${describe(one)}\n`).join('');
-  const answer = await ask(
-    `At which address shall the other hosts reach ${host.name}? Prefer a private network that all of them share.\n${choices}If nobody answers, it is ${host.address}. Type a number`,
-  );
+  const question = `At which address shall the other hosts reach ${host.name}? Prefer a private network that all of them share.\n${choices}If nobody answers, it is ${host.address}. Type a number`;
+  const answer = inner.length === all.length ? undefined : await ask(question);
   if (answer === undefined) {
     const others = all
       .filter((one) => one !== host.address)

@@ -1,4 +1,5 @@
 import { execPath } from 'node:process';
+import { z } from 'zod';
 import { PgcmError } from '../../domain/errors.js';
 import { programFile } from '../../util/files/package-root.js';
 import { statePath } from '../../util/files/state-paths.js';
@@ -7,7 +8,9 @@ import { openOwnFolders } from '../installation.js';
 import { places } from '../places.js';
 import type { Step } from '../steps.js';
 import { onlyPostgres, worldReadable, System } from '../system.js';
-import type { FromBackup, InitOptions } from './init-options.js';
+import type { ChosenPlace, FromBackup, InitOptions } from './init-options.js';
+import { prepareDataFolder } from '../programs/data-place.js';
+import { parseStored, withFormat } from '../stored-file.js';
 
 /** What root does for a follower. `pgcm follow` does the rest. */
 
@@ -26,6 +29,14 @@ export async function requireNoFollower(system: System): Promise<void> {
     );
 }
 
+const choice = z.object({ dataDirectory: z.string().optional(), port: z.int().optional() });
+
+/** A takeover needs no flags that `pgcm init --follow` was given. */
+export async function choiceOfFollower(system: System): Promise<ChosenPlace> {
+  const text = (await isFollower(system)) ? await system.read(places.followerChoice) : undefined;
+  return text === undefined ? {} : parseStored(choice, text, places.followerChoice);
+}
+
 /** The step of `pgcm init --follow`. @param flags more flags for `pgcm follow begin` */
 export function followStep(
   given: InitOptions,
@@ -37,7 +48,11 @@ export function followStep(
   return {
     what: `restore a backup with PostgreSQL ${secrets.postgres} if one is needed, and start the service ${UNIT}`,
     async run() {
-      await system.folder(places.state, { owner: 'postgres:postgres', mode: 0o700 });
+      const { dataDirectory, port, volume } = secrets.place;
+      // The usual directory changes with the source's major version.
+      const chosen = withFormat({ port, ...(volume !== undefined && { dataDirectory }) });
+      await system.write(places.followerChoice, `${JSON.stringify(chosen)}\n`, worldReadable);
+      await prepareDataFolder(system, secrets.place);
       await whileStopped(system, () =>
         runFollow(given, backup, secrets, ['begin', `--postgres-version=${secrets.postgres}`, ...flags]),
       );
@@ -73,6 +88,7 @@ export async function endFollower(system: System): Promise<void> {
   await system.run('systemctl', ['disable', '--now', '--quiet', UNIT], { timeout: Infinity });
   await system.removeFolders([statePath(places.state, 'follower')]);
   await system.removeFile(places.follower);
+  await system.removeFile(places.followerChoice);
 }
 
 async function runFollow(

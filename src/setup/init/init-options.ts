@@ -15,8 +15,15 @@ export interface InitOptions {
   readonly listen?: { readonly addresses: readonly string[]; apply(): Promise<unknown> } | undefined;
   /** The major version that the administrator has chosen. */
   readonly postgresVersion?: string | undefined;
+  readonly chosen?: ChosenPlace;
   /** Present if the data comes from a backup. */
   readonly backup?: FromBackup | undefined;
+}
+
+/** The options postgres-data-dir and postgres-port, as far as the administrator has set them. */
+export interface ChosenPlace {
+  readonly dataDirectory?: string | undefined;
+  readonly port?: number | undefined;
 }
 
 export interface FromBackup {

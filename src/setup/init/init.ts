@@ -27,6 +27,10 @@ import { requireVersions } from '../versions.js';
 import { describeFirstSettings, sizeOfService, storeFirstSettings } from '../programs/postgres-size.js';
 import { endFollower, isFollower, takeoverCheck, whileStopped } from './follower.js';
 import { secretsFor } from './first-secrets.js';
+import { correctionSteps, isSettled } from './correction.js';
+import { describePlace } from './first-place.js';
+import { prepareDataFolder } from '../programs/data-place.js';
+import { worldReadable } from '../system.js';
 
 /**
  * The steps of `pgcm init`. They create a cluster with this host as its first member.
@@ -57,17 +61,23 @@ export async function initSteps(
     existing === undefined &&
     given.backup === undefined &&
     !(await system.exists(`${dataDirectory}/PG_VERSION`));
+  const hasMember = await isSettled(system);
+  const newPlace = existing === undefined && !hasMember ? secrets.place : undefined;
+  if (newPlace !== undefined) tell?.(await describePlace(given, newPlace));
   const sized = isNew ? { name: host.name, size: await sizeOfService(system, dataDirectory) } : undefined;
   if (sized !== undefined) tell?.(describeFirstSettings(sized));
   const origin = follows ? "promote the follower's" : given.backup ? 'restore the' : 'create a';
   return [
     ...(follows && given.backup ? [takeoverCheck(given, given.backup, secrets)] : []),
     ...(externalEtcd === undefined ? [] : [checkKeys(externalEtcd.namespace, given)]),
+    // Before a takeover, a configuration file is the site's own.
+    ...(existing !== undefined && stored === undefined ? [] : await correctionSteps(given, 'init', newPlace)),
     {
       what: 'create the certificates of the cluster',
       run: async () => {
         const authority = (await readAuthority(system)) ?? (await newAuthority(signal));
-        await signOwnCertificate(system, authority, host, signal);
+        const isSigned = await signOwnCertificate(system, authority, host, signal);
+        if (isSigned && hasMember) await system.write(places.reloadPending, '', worldReadable);
         await openOwnFolders(system);
       },
     },
@@ -76,6 +86,7 @@ export async function initSteps(
       run: async () => {
         const isFirstRun = (await readSecrets(system)) === undefined;
         if (existing !== undefined && isFirstRun) await keepCopies(system, existing);
+        if (newPlace !== undefined) await prepareDataFolder(system, newPlace);
         const etcd = externalEtcd?.settings ?? etcdAccess(endpoints);
         // A second run may lack --existing. It must not replace a certificate that the first one has kept.
         const isKept =

@@ -30,6 +30,15 @@ import { KEPT_SETTINGS } from '../takeover/certificate.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { SEGMENT_NAME } from '../../adapters/postgres/wal/wal-segment.js';
 import { namesIn } from '../../adapters/postgres/disk/layout.js';
+import type { ClusterSecrets } from '../certificates/cluster-secrets.js';
+import { isSettled } from '../init/correction.js';
+import {
+  isPortInUse,
+  prepareDataFolder,
+  requireDataFolder,
+  requireFitPath,
+  USUAL_PORT,
+} from '../programs/data-place.js';
 
 export interface JoinOptions extends InitOptions {
   /** The existing database host that receives the join request: `pg01` in `pgcm join pg01`. */
@@ -72,6 +81,7 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
   const { via, host, system, log, signal, externalEtcd } = given;
   let cluster: DatabaseAnswer | undefined;
   let runsEtcd = false;
+  let needsPlace = false;
   const joined = (): DatabaseAnswer => {
     if (cluster === undefined) throw new PgcmError('internal', 'the first step has not run');
     return cluster;
@@ -96,6 +106,8 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
         cluster = await askToJoin(given, request, databaseAnswer);
         note(await requireVersions(system, { postgres: cluster.secrets.postgres }, 'existing'));
         await requireFilesElsewhere(cluster, via);
+        needsPlace = given.takeOver === undefined && !(await isSettled(system));
+        if (needsPlace) await requirePlace(given, cluster.secrets);
         const { authority, authorityKey } = cluster;
         await signOwnCertificate(system, { cert: authority, key: authorityKey }, host, signal);
       },
@@ -131,6 +143,7 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
       run: async (report) => {
         const { secrets, endpoints } = joined();
         const own = runsEtcd ? [clientUrl(host.address)] : [];
+        if (needsPlace) await prepareDataFolder(system, secrets.place);
         await copyConfiguration(system, joined(), report);
         const created = etcdAccess([...new Set([...own, ...endpoints])]);
         const settings = (await given.keepsCertificate?.()) === true ? KEPT_SETTINGS : undefined;
@@ -175,6 +188,28 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
     },
     { what: 'let other hosts join through this host, too', run: () => acceptHosts(system) },
   ];
+}
+
+/** @throws PgcmError if this host cannot use the data directory or the port that `pgcm init` was given */
+async function requirePlace(
+  { system, host, signal }: JoinOptions,
+  { place, takeover }: ClusterSecrets,
+): Promise<void> {
+  const { dataDirectory, port, volume } = place;
+  if (volume !== undefined) await requireFitPath(dataDirectory);
+  await requireDataFolder(system, host, place, 'join');
+  // A server that runs on the data directory is this member's own.
+  if (
+    takeover !== undefined ||
+    port === USUAL_PORT ||
+    (await system.exists(`${dataDirectory}/postmaster.pid`))
+  )
+    return;
+  if (await isPortInUse(port, signal))
+    throw new PgcmError(
+      'refused',
+      `the cluster's PostgreSQL has the port ${port}, which another program uses on ${host.name}. Stop it for good, and join again. To find it, run: ss -ltnp sport = :${port}`,
+    );
 }
 
 /** Such data may have served another cluster from the same backups. `supervise` then counts its commits before a repair. */

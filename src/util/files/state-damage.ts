@@ -22,6 +22,7 @@ export const damageMeanings = {
   'last-known': { error: 'pgcm goes on without it, and writes it again when etcd answers' },
   order: { absent: 'A restart or rebuild that is still ordered is repeated.' },
   data: { assumed: 'The member has had data of this cluster. So an empty data directory counts as a missing disk.' },
+  volume: { absent: 'Only the file data tells a missing disk from a new member.' },
   new: { absent: 'The data counts as used.' },
   unfinished: { assumed: 'The data must not be started, and is checked for commits before it is replaced.' },
   postmaster: { absent: 'A running PostgreSQL counts as started by somebody else.' },

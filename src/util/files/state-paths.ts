@@ -10,6 +10,7 @@ export type StateEntry =
   | 'last-known' // what etcd last said about the primary and about maintenance mode
   | 'order' // the id of the last order that has restarted or rebuilt this member
   | 'data' // the system identifier of the data that this member has had
+  | 'volume' // the mount point on which pgcm init or pgcm join has put the data directory
   | 'new' // the system identifier of data on which PostgreSQL has never run
   | 'unfinished' // the work that has left the data unusable
   | 'programs' // copies of the programs and libraries with which PostgreSQL was started

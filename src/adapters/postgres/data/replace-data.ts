@@ -14,6 +14,7 @@ import { dropOldData, dropOrphanedParts, hasDelta, type OnDrop } from './old-dat
 import { markUnfinished, unfinishedWork } from './state-files.js';
 import type { ReplacePermit } from '../../../domain/permits/member-data.js';
 import { mayDropEarly, type CreatePermit, type EarlyPermit } from '../../../domain/permits/old-data.js';
+import { requireVolume } from '../disk/volume.js';
 
 /** How long to wait for killed processes to exit. */
 const KILL_LIMIT: Milliseconds = 10_000;
@@ -49,6 +50,7 @@ export async function replaceData(
   { discarded, resumes = false, onDrop, aroundDeletion = (deletion) => deletion() }: DataReplacement = {},
 ): Promise<void> {
   await endOrphans(options, signal);
+  await requireVolume(options);
   // On Debian, /var/lib/postgresql/VERSION does not exist until a database cluster is created. So try to create the
   // parent folder. A failure is ignored here, because `requireUsable` reports it later, with advice.
   await makeFolder(dirname(options.dataDirectory)).catch(() => undefined);

@@ -24,6 +24,7 @@ import { requireMovable } from './limits.js';
 import { dropData, isFolder, relink, retire } from './places.js';
 import { statePath } from '../../../util/files/state-paths.js';
 import { asJson, readState } from '../../../util/files/state-reader.js';
+import { requireVolume } from './volume.js';
 
 /**
  * Replaces the content of the data directory, for a rebuild, a restore or an upgrade. The directory itself stays, and so
@@ -61,6 +62,7 @@ export async function exchangeData(
 export async function finishExchange(options: ServerOptions): Promise<void> {
   const plan = await readState(exchangeFile(options), 'exchange.json', asJson(planShape));
   if (plan === undefined) return;
+  await requireVolume(options);
   const { aside, next } = plan;
   const data = await resolved(options.dataDirectory);
   if (aside !== undefined) {

@@ -1,0 +1,54 @@
+import { lookup } from 'node:dns/promises';
+import { isIP } from 'node:net';
+import { isOwnAddress } from '../../adapters/etcd/client/endpoint.js';
+import { parseAddress, quote } from '../../domain/address.js';
+import { describeError, PgcmError } from '../../domain/errors.js';
+import { ownAddresses, type Host } from '../host.js';
+
+/** The last part begins with a letter, because the resolver reads 10.1 and 0x7f as addresses. */
+const DNS_NAME = /^(?=.{1,253}$)([a-z\d][\w-]{0,62}\.)*[a-z][\w-]{0,62}$/;
+
+const addressesOf = async (name: string): Promise<readonly string[]> =>
+  (await lookup(name, { family: 4, all: true })).map(({ address }) => address);
+
+/**
+ * Checks the option member-address, and resolves it if it is a name.
+ * @param given has the option as its address
+ * @throws PgcmError `usage`
+ */
+export async function checkAddress(
+  given: Host,
+  resolve: typeof addressesOf = addressesOf,
+  own: readonly string[] = ownAddresses(),
+): Promise<{ readonly host: Host; readonly warning: string }> {
+  const { name, address: text } = given;
+  const has = `${name} has ${own.join(', ') || 'no IPv4 address'}`;
+  const refusal = (why: string): PgcmError =>
+    new PgcmError(
+      'usage',
+      `nothing is changed, because member-address ${why}. Correct that, or give an IP address with --member-address: ${has}`,
+    );
+  if (isIP(text) !== 0) {
+    try {
+      parseAddress(text);
+    } catch (error) {
+      throw refusal(describeError(error));
+    }
+    const warning = `Warning: ${has}, and not ${text}. That address works only if NAT leads it to this host.\n`;
+    return { host: given, warning: own.includes(text) || isOwnAddress(text) ? '' : warning };
+  }
+  const dnsName = text.toLowerCase().replace(/\.$/, '');
+  if (!DNS_NAME.test(dnsName)) throw refusal(`${quote(text)} is neither an IP address nor a DNS name`);
+  const found = await resolve(text).catch((error: unknown) => {
+    throw refusal(`${text} is not known (${describeError(error)})`);
+  });
+  const [address = '', ...others] = new Set(found);
+  const loopback = found.find((one) => one.startsWith('127.'));
+  if (loopback !== undefined)
+    throw refusal(
+      `${text} resolves to ${loopback}, which no other host can reach. The usual cause is a line in /etc/hosts`,
+    );
+  if (others.length > 0) throw refusal(`${text} has several addresses (${[address, ...others].join(', ')})`);
+  if (!own.includes(address)) throw refusal(`${text} resolves to ${address}, which is not this host's own`);
+  return { host: { name, address, dnsName }, warning: '' };
+}

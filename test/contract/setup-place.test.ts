@@ -1,0 +1,182 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { createServer, type AddressInfo } from 'node:net';
+import { afterEach, beforeEach, describe, it } from 'node:test';
+import { silentLog } from '../../src/domain/log.js';
+import { newSecrets } from '../../src/setup/certificates/cluster-secrets.js';
+import { correctionSteps, keepFinishedHost } from '../../src/setup/init/correction.js';
+import { describePlace, firstPlace } from '../../src/setup/init/first-place.js';
+import { secretsFor } from '../../src/setup/init/first-secrets.js';
+import type { ChosenPlace, InitOptions } from '../../src/setup/init/init-options.js';
+import { places } from '../../src/setup/places.js';
+import { clientUrl, databaseHostConfig, etcdAccess } from '../../src/setup/programs/configuration.js';
+import { prepareDataFolder, requireDataFolder } from '../../src/setup/programs/data-place.js';
+import { System, type Access, type SystemRunOptions } from '../../src/setup/system.js';
+
+const { signal } = new AbortController();
+const host = { name: 'pg01', address: '10.0.0.1' };
+let folder: string;
+let system: FolderSystem;
+let port: number;
+
+const inFolder = (path: string): string => (/^\/(etc|var)\//.test(path) ? folder + path : path);
+
+/** Has its /etc and /var in a folder, and no systemd. */
+class FolderSystem extends System {
+  isFinished = false;
+  override read = (path: string) => super.read(inFolder(path));
+  override exists = (path: string) => super.exists(inFolder(path));
+  override removeFile = (path: string) => super.removeFile(inFolder(path));
+  override move = (from: string, to: string) => super.move(inFolder(from), inFolder(to));
+  override write = (path: string, text: string | Buffer, access: Access = { owner: '0:0', mode: 0o644 }) =>
+    super.write(inFolder(path), text, access);
+  override run = (program: string, args: readonly string[], options?: SystemRunOptions) =>
+    program === 'systemctl' ? Promise.resolve('') : super.run(program, args.map(inFolder), options);
+  override succeeds = (program: string, args: readonly string[], options?: SystemRunOptions) =>
+    program === 'systemctl'
+      ? Promise.resolve(this.isFinished)
+      : super.succeeds(program, args.map(inFolder), options);
+}
+
+beforeEach(async () => {
+  // pgcm refuses data in /tmp.
+  folder = mkdtempSync('/srv/pgcm-test-');
+  chmodSync(folder, 0o755);
+  system = new FolderSystem(signal);
+  const server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  ({ port } = server.address() as AddressInfo);
+  await once(server.close(), 'close');
+});
+afterEach(() => rmSync(folder, { recursive: true }));
+
+const given = (chosen: ChosenPlace = {}): InitOptions => ({
+  host,
+  system,
+  signal,
+  log: silentLog,
+  externalEtcd: undefined,
+  chosen,
+});
+const placeIn = (dataDirectory: string) => firstPlace(given({ dataDirectory, port }), '17');
+
+describe('a chosen data directory', () => {
+  it('is refused on a mount point with lost+found, and the advised path works', async () => {
+    mkdirSync(`${folder}/lost+found`, 0o700);
+    const [, advised = ''] =
+      /lost\+found.*--postgres-data-dir (\S+)/.exec(await placeIn(folder).then(() => '', String)) ?? [];
+    await prepareDataFolder(system, await placeIn(advised));
+    await prepareDataFolder(system, await placeIn(advised));
+    assert.equal(
+      await system.run('stat', ['-c', '%U %a', folder, `${folder}/pgcm`, advised]),
+      'root 755\npostgres 755\npostgres 700',
+    );
+  });
+
+  it('is refused where PostgreSQL could not run, or its data would not last', async () => {
+    symlinkSync('/home', `${folder}/link`);
+    mkdirSync(`${folder}/closed`, 0o700);
+    await system.write(
+      '/etc/fstab',
+      `# none ${folder} ext4\nUUID=1 / ext4 defaults\nUUID=2\t${folder}/disk/ xfs nofail\n`,
+    );
+    for (const [path, why] of [
+      ['/tmp/data', /deletes files in \/tmp/],
+      ['/var/lib/pgcm/data', /pgcm deletes/],
+      [`${folder}/a b`, /letters, digits/],
+      [`${folder}/link/data`, /cannot write to \/home/],
+      [`${folder}/closed/data`, /cannot enter/],
+      [`${folder}/etc`, /other files/],
+      [`${folder}/etc/fstab/data`, /not a folder/],
+      [`${folder}/disk/data`, /disk from \/etc\/fstab is not mounted/],
+    ] as const)
+      await assert.rejects(placeIn(path), why);
+    await placeIn(`${folder}/disk2/data`);
+  });
+
+  it('is on the root disk of a joining host only if the first host has it there too', async () => {
+    const place = { dataDirectory: '/pgcm-no-such-volume/data', configFile: '', port };
+    await requireDataFolder(system, host, { ...place, volume: '/' }, 'join');
+    await assert.rejects(
+      requireDataFolder(system, host, { ...place, volume: '/pgcm-no-such-volume' }, 'join'),
+      /root disk/,
+    );
+  });
+
+  it('is remembered by a follower, and cannot change', async () => {
+    const place = await placeIn(`${folder}/data`);
+    await system.write(places.follower, '');
+    await system.write(places.followerChoice, JSON.stringify(place));
+    assert.deepEqual(await firstPlace(given(), '17'), place);
+    await assert.rejects(placeIn(`${folder}/other`), /is a follower.*pgcm leave/);
+  });
+});
+
+it('a chosen port must be free, also later', async (t) => {
+  const server = createServer().listen(port, '127.0.0.1');
+  t.after(() => server.close());
+  await once(server, 'listening');
+  await assert.rejects(placeIn(`${folder}/data`), /already uses the port/);
+  for (const unfit of [543, 6432, 8632])
+    await assert.rejects(firstPlace(given({ port: unfit }), '17'), /cannot have the port/);
+});
+
+it('a restore names the values of the kit that it drops unasked', async () => {
+  const secrets = newSecrets('17', { dataDirectory: '/srv/old', configFile: '', port: 5433 });
+  const backup = { kit: '', secrets, isClone: false, flags: [] };
+  const place = await placeIn(`${folder}/data`);
+  const said = (chosen: ChosenPlace) => describePlace({ ...given(chosen), backup }, place);
+  assert.match(await said({}), /add: --postgres-data-dir \/srv\/old --postgres-port 5433\n/);
+  assert.doesNotMatch(await said(place), /kit/);
+});
+
+describe('a second run with other values', () => {
+  const wrong = { name: 'pg1', address: 'pg01' };
+  const earlier = { dataDirectory: '/var/lib/postgresql/17/pgcm', configFile: '', port: 5432 };
+  const file = (): string => `${folder}/config.toml`;
+  const configOf = (one: typeof host, place: typeof earlier): string =>
+    `${databaseHostConfig(one, place, etcdAccess([clientUrl(one.address)]))}# The site's own line\n`;
+  beforeEach(async () => {
+    writeFileSync(file(), configOf(wrong, earlier));
+    await system.write(places.secrets, JSON.stringify(newSecrets('17', earlier)));
+    await system.write(places.etcdSettings, 'ETCD_INITIAL_CLUSTER=pg1=https://pg01:2380\n');
+    await system.write(`${places.etcdData}/member/wal`, '');
+  });
+
+  it('gets the configuration of a first run, and a new etcd', async () => {
+    const chosen = { dataDirectory: `${folder}/data`, port };
+    const { place } = await secretsFor(given(chosen), undefined);
+    for (const step of await correctionSteps(given(), 'init', place, file())) await step.run(() => undefined);
+    assert.equal(readFileSync(file(), 'utf8'), configOf(host, { ...earlier, ...chosen }));
+    for (const path of [places.etcdSettings, `${places.etcdData}/member`])
+      assert.equal(await system.exists(path), false);
+    assert.deepEqual(await correctionSteps(given(), 'init', place, file()), []);
+  });
+
+  it('leaves an etcd with other members alone', async () => {
+    await system.write(places.etcdSettings, 'ETCD_INITIAL_CLUSTER=a=https://a:2380,pg1=https://pg01:2380\n');
+    await assert.rejects(correctionSteps(given(), 'init', undefined, file()), { code: 'refused' });
+    for (const step of await correctionSteps(given(), 'join', undefined, file()))
+      await step.run(() => undefined);
+    assert.match(readFileSync(file(), 'utf8'), /^member-address = "10\.0\.0\.1"/m);
+    assert.ok(await system.exists(`${places.etcdData}/member`));
+  });
+
+  for (const sign of [places.hostId, `${earlier.dataDirectory}/PG_VERSION`])
+    it(`says how to start again once there is ${sign}`, async () => {
+      await system.write(sign, '');
+      await assert.rejects(
+        correctionSteps(given(), 'init', undefined, file()),
+        /--member-address pg01.*pgcm leave/,
+      );
+      await assert.rejects(secretsFor(given({ port }), undefined), /port 5432.*pgcm leave/);
+      assert.deepEqual((await secretsFor(given(earlier), undefined)).place, earlier);
+    });
+
+  it('only warns on a finished host', async () => {
+    assert.deepEqual(await keepFinishedHost(system, host, signal, file()), { host, warning: '' });
+    system.isFinished = true;
+    assert.deepEqual((await keepFinishedHost(system, host, signal, file())).host, wrong);
+  });
+});

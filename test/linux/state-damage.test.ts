@@ -30,6 +30,7 @@ import { firstHostName } from '../../src/setup/host-name.js';
 import { storedHostId } from '../../src/util/files/host-id.js';
 import { damageMeanings, type StateFile } from '../../src/util/files/state-damage.js';
 import { requireKnownFormat } from '../../src/util/files/state-format.js';
+import { requireVolume } from '../../src/adapters/postgres/disk/volume.js';
 
 const { signal } = new AbortController();
 const folder = mkdtempSync(join(tmpdir(), 'pgcm-state-'));
@@ -76,6 +77,7 @@ const rows: Record<StateFile, Row> = {
   'last-known': { sound: { system: '7', counter: 1, highest: 1, entitled: [], maintenance: true }, read: () => new LastKnownFile(folder, 60_000).read(signal) },
   order: { sound: 'an-order\n', read: () => marks.lastOrder(options) },
   data: { sound: '6001\n', read: lostSystem, assumed: '7001' },
+  volume: { sound: `${folder}\n`, read: () => requireVolume(options) },
   new: { sound: '7001\n', read: () => marks.isNew(options, '7001') },
   unfinished: { sound: 'copy\n', read: () => marks.unfinishedWork(options), assumed: 'unknown' },
   postmaster: { sound: `7 100 ${boot}`, read: () => marks.isRemembered(options, { pid: 7, started: '100' }) },

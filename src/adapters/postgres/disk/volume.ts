@@ -1,7 +1,7 @@
 import { PgcmError } from '../../../domain/errors.js';
 import { isWithin, mountsIn } from '../../../util/files/folders.js';
 import { statePath } from '../../../util/files/state-paths.js';
-import { asText, readState } from '../../../util/files/state-reader.js';
+import { readState } from '../../../util/files/state-reader.js';
 import type { ServerOptions } from '../options.js';
 import { isEmpty, resolved } from './layout.js';
 
@@ -22,7 +22,7 @@ export async function requireVolume({
   member,
 }: Pick<ServerOptions, 'dataDirectory' | 'stateDirectory' | 'member'>): Promise<void> {
   const file = statePath(stateDirectory, 'volume');
-  const volume = await readState(file, 'volume', asText(/^\/\P{Cc}*$/u, 'a path'));
+  const volume = await readState(file, 'volume', (text) => /^(\/.*)\n$/.exec(text)?.[1]);
   if (volume === undefined || isWithin(await volumeOf(dataDirectory), volume)) return;
   // An administrator has moved the data.
   if (!isWithin(await resolved(dataDirectory), volume) || !(await isEmpty(dataDirectory))) return;

@@ -130,7 +130,8 @@ export const generalOptions = {
     commands: ['vip', 'certificates'],
     ...byCommand({
       vip: 'Removes the virtual address from the cluster. Its clients lose their connections.',
-      certificates: 'With the action names, removes all further names.',
+      certificates:
+        'With the action names, removes all further names. With the action clients, returns to the certificate from pgcm.',
     }),
   }),
   'ca-cert': pemFile(
@@ -143,4 +144,20 @@ export const generalOptions = {
     ['certificates'],
     'The private key for ca-cert. Every database host and witness gets a copy.',
   ),
+  // These two are no pemFile(): commands must start while the files are bad, and for users who cannot read the key.
+  'client-tls-cert': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['init', 'join', 'certificates'],
+    explain:
+      "A PEM file with your company's certificate and its chain, which all endpoints of this host show to clients. pgcm " +
+      'keeps the path in the configuration file, and loads a renewed file by itself. To set it later, use: pgcm certificates clients.',
+  }),
+  'client-tls-key': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['init', 'join', 'certificates'],
+    explain:
+      'A PEM file with the private key for client-tls-cert, without a passphrase. Only root needs to read it.',
+  }),
 } as const;

@@ -4,6 +4,7 @@ import {
   certificatesIn,
   describeCertificate,
   type HostCertificate,
+  type HostReport,
 } from '../domain/operations/upkeep.js';
 import { valueOf, type Facts } from './observe.js';
 import { finding, type Finding } from '../domain/checks/finding.js';
@@ -45,9 +46,21 @@ export function expiryProblems(all: readonly HostCertificate[], now: number): re
     });
 }
 
+export function siteFileProblems(hosts: readonly HostReport[]): readonly Finding[] {
+  return hosts.flatMap(({ name, clientTlsProblem, shutDown }) => {
+    if (clientTlsProblem === undefined || shutDown !== undefined) return [];
+    const text = `${name} keeps its last good certificate for clients, because the files cannot be used: ${clientTlsProblem}`;
+    return finding('certificate', '', text, replaceSiteFiles(name));
+  });
+}
+
+const replaceSiteFiles = (host: string): string =>
+  `replace the files of client-tls-cert and client-tls-key, and run on ${host}: pgcm certificates clients`;
+
 function wayOut({ kind, host }: HostCertificate): string {
   if (kind === 'ca')
     return 'if pgcm init created the cluster, run on a database host: pgcm certificates replace-ca';
+  if (kind === 'clients') return replaceSiteFiles(host);
   if (kind === 'server')
     return 'pgcm does not renew it: see "A certificate of your own" in docs/certificates.md';
   return `if pgcm created this certificate, run on ${host}: systemctl start pgcm-renew && journalctl --unit pgcm-renew`;

@@ -105,9 +105,10 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     statuses: usual,
   },
   certificates: {
-    summary: 'list the certificates, add names to them, or replace the CA',
+    summary: 'list certificates, add names, use your own, or replace the CA',
     about: [
       '`pgcm certificates` lists when the certificates of each host expire.',
+      "`pgcm certificates clients` makes this host's endpoints show your company's certificate. Without flags, it loads renewed files now. Needs root.",
       '`pgcm certificates names NAME...` puts further DNS names or addresses into the certificates of all database hosts, ' +
         'such as the name of the service. The list replaces the previous one.',
       '`pgcm certificates replace-ca` replaces the certificate authority on all hosts while clients work. It waits for ' +
@@ -392,7 +393,7 @@ export const argumentTexts: Readonly<Partial<Record<Topic, string>>> = {
   restart: '[MEMBER...]',
   rebuild: 'MEMBER',
   listen: '[ADDRESS...]',
-  certificates: '[list | names NAME... | replace-ca]',
+  certificates: '[list | clients | names NAME... | replace-ca]',
   'hand-over-port': 'FILE',
   'recover-data': 'ACTION',
   follow: 'ACTION',

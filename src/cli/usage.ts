@@ -194,7 +194,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   renew: { examples: ['pgcm renew', 'pgcm renew --force'], options: ['force'] },
   certificates: {
     examples: ['pgcm certificates', 'pgcm certificates names db.example.com', 'pgcm certificates replace-ca'],
-    options: ['remove', 'ca-cert', 'ca-key', 'force', 'dry-run'],
+    options: ['client-tls-cert', 'client-tls-key', 'remove', 'ca-cert', 'ca-key', 'force', 'dry-run'],
   },
   upkeep: { examples: ['pgcm upkeep'], options: [] },
   'hand-over-port': {

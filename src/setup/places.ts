@@ -24,6 +24,10 @@ export const places = {
    */
   localCert: `${folder}/tls/localhost.crt`,
   localKey: `${folder}/tls/localhost.key`,
+  /** The last good copy of client-tls-key and client-tls-cert, for PgBouncer. As one file, they change together. */
+  sitePair: `${folder}/tls/site-copy.pem`,
+  /** The same without the key. It is written last, and tells `pgcm proxy` to use the copy. */
+  siteCert: `${folder}/tls/site-copy.crt`,
   /** The present CA, signed by the one that it has replaced. PostgreSQL and PgBouncer show it after their certificate. */
   bridge: `${folder}/tls/bridge.crt`,
   /** The further names in the certificate of a database host. A renewal must work without etcd. */

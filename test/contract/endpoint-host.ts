@@ -10,6 +10,7 @@ import type { PublishedTopology } from '../../src/domain/cluster/published-topol
 import type { PauseRequest, ProxyState } from '../../src/domain/cluster/switchover.js';
 import { BouncerAbilities } from '../../src/adapters/pgbouncer/abilities.js';
 import { PgBouncerIni } from '../../src/adapters/pgbouncer/pgbouncer-ini.js';
+import { SiteCopy } from '../../src/adapters/pgbouncer/loading/site-copy.js';
 import { proxyDaemon } from '../../src/daemons/proxy/daemon.js';
 import { runServices } from '../../src/util/tasks/service-group.js';
 import { FakeLog } from '../fakes/log.js';
@@ -50,7 +51,7 @@ export class EndpointHost {
     version: PgBouncerVersion,
     databases: string,
     primary: string,
-    readers?: { readonly fallback: ReplicaFallback; readonly topology: PublishedTopology },
+    readers?: { readonly fallback: ReplicaFallback; readonly topology?: PublishedTopology },
   ): Promise<EndpointHost> {
     const pooled = await startPgBouncer({ databases: '', version });
     // The files that the proxy creates must be readable by PgBouncer.
@@ -107,8 +108,13 @@ export class EndpointHost {
     const files = { abilities, configFile: iniFile, templateFile: this.file('template'), timeout };
     const waitingClients = new WaitingClients();
     const staged = stagedFiles({ timeout, waitingClients, log: this.log }, folder);
+    const siteCopy = new SiteCopy(
+      { siteCert: this.file('site-copy.crt'), sitePair: this.file('site-copy.pem') },
+      1_000,
+    );
+    await siteCopy.look(this.#stop.signal);
     const config = await PgBouncerIni.open(
-      { ...files, writer: staged.add(iniFile, [bouncer]) },
+      { ...files, siteCopy, writer: staged.add(iniFile, [bouncer]) },
       this.#stop.signal,
     );
     const options = {
@@ -130,6 +136,7 @@ export class EndpointHost {
       identity: { id: 'app01', host: 'app01', instance: 'i1', version: '0' },
       registration: { ...registration, set: (state) => void (this.state = state) },
       waitingClients,
+      siteCopy,
       bouncers: [bouncer],
       connections: [bouncer.connections],
       endpoints: endpointsOf(options, config, abilities, this.log, staged),

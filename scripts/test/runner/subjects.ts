@@ -159,8 +159,10 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'certificates-and-api',
-    ['certificates|certificate-reload|renew|cli-tls|grpc-limits'],
-    src('setup/certificates/ operations/upkeep/ cli/setup/certificates cli/setup/renew adapters/grpc/'),
+    ['certificates|certificate-reload|site-certificate|renew|cli-tls|grpc-limits'],
+    src(
+      'setup/certificates/ operations/upkeep/ cli/setup/certificates cli/setup/site-certificate cli/setup/renew adapters/grpc/',
+    ),
     'proto/',
   ),
   subject(

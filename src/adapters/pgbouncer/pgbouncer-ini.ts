@@ -15,6 +15,7 @@ import { leadsTo, withoutHost } from './ini.js';
 import { dialectOf, type Speaker } from './ini-check.js';
 import { LoadCheck } from './load-check.js';
 import { directWriter, type IniWriter } from './loading/ini-writer.js';
+import { withSiteCopy, type SiteCopy, type SiteCopyVersion } from './loading/site-copy.js';
 import { untilChanged } from '../../util/tasks/remembered.js';
 
 export interface PgBouncerIniOptions {
@@ -28,6 +29,7 @@ export interface PgBouncerIniOptions {
   /** The PgBouncers that read the file. If this is set, a template is invalid unless they can load its result. */
   readonly readers?: readonly Speaker[];
   readonly writer?: IniWriter | undefined;
+  readonly siteCopy?: Pick<SiteCopy, 'version'> | undefined;
 }
 
 /** The file pgbouncer.ini. `write` creates it from the administrator's template and the address of the primary. */
@@ -41,11 +43,12 @@ export class PgBouncerIni implements BouncerConfig {
   #leads: PrimaryDatabases | undefined;
   /** Serializes the calls to `write`. */
   #queue: Promise<unknown> = Promise.resolve();
-  readonly #render = untilChanged((template: Template, view: RouteView): string =>
-    outlastingSilence(
-      withDetour(withVerifiableHosts(template.render(view)), view, this.name),
-      view.silenceTimeout,
-    ),
+  readonly #render = untilChanged(
+    (template: Template, view: RouteView, site: SiteCopyVersion | undefined): string =>
+      outlastingSilence(
+        withDetour(withVerifiableHosts(withSiteCopy(template.render(view), site)), view, this.name),
+        view.silenceTimeout,
+      ),
   );
 
   private constructor(options: PgBouncerIniOptions, file: TemplateFile, check: LoadCheck | undefined) {
@@ -73,7 +76,11 @@ export class PgBouncerIni implements BouncerConfig {
 
   render(view: RouteView): string {
     const preparedStatements = this.#options.abilities?.preparedStatements === 'on';
-    return this.#render(this.#file.template, { ...view, preparedStatements });
+    return this.#render(
+      this.#file.template,
+      { ...view, preparedStatements },
+      this.#options.siteCopy?.version,
+    );
   }
 
   isCurrent(view: RouteView): boolean {

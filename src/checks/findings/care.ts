@@ -2,6 +2,7 @@ import type { Coordination } from '../../domain/cluster/coordination.js';
 import type { CaChange, HostReport } from '../../domain/operations/upkeep.js';
 import { versionFindings } from '../../domain/checks/versions.js';
 import { isSameName } from '../absence.js';
+import { siteFileProblems } from '../certificate-ends.js';
 import { reportOf, topologyOf, valueOf, type Facts } from '../observe.js';
 import { vanishedProxies } from './proxies.js';
 import { finding, notice, type Finding } from '../../domain/checks/finding.js';
@@ -14,6 +15,7 @@ export function careFindings(facts: Facts): readonly Finding[] {
     ...postgresFindings(reports),
     ...serviceFindings(hosts.filter(({ name }) => !isOff(name, facts))),
     ...programFindings(hosts),
+    ...siteFileProblems(hosts),
     ...sortFindings({ reports, ...(sortOrder && { sortOrder }) }),
     ...changeFindings(caChange, hosts),
     ...(turn === undefined

@@ -62,7 +62,9 @@ export async function initFollower(
 
 /** @throws PgcmError `usage` for a flag that `pgcm init` would ignore */
 export function requireFittingFlags(follows: boolean, flags: ReadonlySet<string> | undefined): void {
-  const unfit = follows ? ['clone', 'to', 'vip', 'listen', 'member-address'] : ['delay', 'discard-data'];
+  const unfit = follows
+    ? ['clone', 'to', 'vip', 'listen', 'member-address', 'client-tls-cert', 'client-tls-key']
+    : ['delay', 'discard-data'];
   const name = unfit.find((one) => flags?.has(one));
   if (name !== undefined)
     throw new PgcmError('usage', `--${name} ${follows ? 'does not go with' : 'needs'} --follow`);

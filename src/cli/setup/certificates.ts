@@ -17,16 +17,21 @@ import type { Etcd } from '../../adapters/etcd/client/client.js';
 import type { Command, CommandContext } from '../context.js';
 import { openEtcd } from '../../daemons/parts.js';
 import { requireRoot } from './setup.js';
+import { setSiteCertificate } from './site-certificate.js';
 import { columns } from '../text/format.js';
 
 type Context = CommandContext<'certificates'>;
 
 const USAGE =
-  'usage: pgcm certificates [list | names NAME... | names --remove | replace-ca [--ca-cert FILE --ca-key FILE]]';
+  'usage: pgcm certificates [list | names NAME... | names --remove | clients [--client-tls-cert FILE --client-tls-key FILE | --remove] | replace-ca [--ca-cert FILE --ca-key FILE]]';
 
 export const run: Command<'certificates'> = async (context) => {
   const { config, log, signal, stdout, words: [action = 'list', ...words] = [] } = context;
   const hasFiles = config['ca-cert'] !== '' || config['ca-key'] !== '';
+  const hasSiteFiles =
+    context.flags?.has('client-tls-cert') === true || context.flags?.has('client-tls-key') === true;
+  if (hasSiteFiles && (action !== 'clients' || config.remove)) throw new PgcmError('usage', USAGE);
+  if (action === 'clients' && words.length === 0 && !hasFiles) return setSiteCertificate(context);
   const isValid =
     action === 'names'
       ? words.length > 0 !== config.remove && !hasFiles

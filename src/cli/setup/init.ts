@@ -29,6 +29,7 @@ import { describeTarget } from '../../domain/backup/restore-target.js';
 import type { TokenKind } from '../../setup/join/tokens.js';
 import { invite, printResult, textOutput, type Invitation } from './results.js';
 import { etcdFlags, newToken, externalEtcd, howToConnect, requireRoot, showPlan, thisHost } from './setup.js';
+import { siteCertificateSteps } from './site-certificate.js';
 import { vipSteps } from './vip.js';
 import { unreadableEtcdFiles } from '../../setup/preconditions/files.js';
 import { refuseFor } from '../../setup/takeover/obstacles.js';
@@ -49,7 +50,10 @@ export const run: Command<'init'> = async (context) => {
       : { host: found, warning: '' };
   context.stderr.write(warning);
   const isFlag = flags?.has('vip') === true;
-  const last = await vipSteps(config.vip, { isFlag, host, system }, signal);
+  const last = [
+    ...(await siteCertificateSteps(config, system, signal)),
+    ...(await vipSteps(config.vip, { isFlag, host, system }, signal)),
+  ];
   requireWholeSource(config, flags);
   const backup = await fromBackup({ ...config, follow: follows }, stdout);
   const addresses =

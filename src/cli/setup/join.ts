@@ -17,6 +17,7 @@ import { joinVip } from './vip.js';
 import { requireVersions } from '../../setup/versions.js';
 import { unreadableEtcdFiles } from '../../setup/preconditions/files.js';
 import { refuseFor } from '../../setup/takeover/obstacles.js';
+import { siteCertificateSteps } from './site-certificate.js';
 import { requireNoFollower } from '../../setup/init/follower.js';
 
 export const run: Command<'join'> = async (context) => {
@@ -26,6 +27,11 @@ export const run: Command<'join'> = async (context) => {
   if (app && witness) throw new PgcmError('usage', 'a host is either an application host or a witness');
   if (witness && config.listen.length > 0)
     throw new PgcmError('usage', 'a witness serves no clients. Leave out --listen');
+  if (witness && config['client-tls-cert'] !== '')
+    throw new PgcmError(
+      'usage',
+      'a witness serves no clients. Leave out --client-tls-cert and --client-tls-key',
+    );
   if (via === '' || token === '') {
     const what = via === '' ? 'the name of a database host' : 'the token';
     const advice = 'Run `pgcm token` on a database host. It prints the whole command';
@@ -65,9 +71,10 @@ export const run: Command<'join'> = async (context) => {
   const given = { via, token: parseToken(token), host, system, signal, listen, ...access };
   if (!witness) refuseFor(await unreadableEtcdFiles(given, app ? 'app' : 'database'));
   let survival = '';
-  const steps = app
+  const joining = app
     ? appSteps(given)
     : (witness ? witnessSteps : databaseSteps)(given, (text) => (survival += text));
+  const steps = [...joining, ...(await siteCertificateSteps(config, system, signal))];
   stdout.write(`${host.name} (${host.address}) is joining the cluster of ${via}.\n\n`);
   const kind = app ? 'app' : witness ? 'witness' : 'database';
   if (config['dry-run']) {

@@ -74,7 +74,7 @@ export async function describeListening(system: System, signal: AbortSignal): Pr
   return `${columns(['ENDPOINT', 'PORT', 'ADDRESSES'], rows).join('\n')}\n`;
 }
 
-async function allEndpoints(signal: AbortSignal): Promise<readonly LocalEndpoint[]> {
+export async function allEndpoints(signal: AbortSignal): Promise<readonly LocalEndpoint[]> {
   return [
     { ...pooledEndpoint, port: (await localPorts(signal)).pooledPort },
     ...(await configuredEndpoints(signal)),
@@ -114,7 +114,8 @@ async function change(
   }
   if (isNewCertificate) {
     await system.write(places.reloadPending, '', worldReadable);
-    say(`Clients that verify PgBouncer's certificate need the new ${places.localCert}.`);
+    if (!(await system.exists(places.siteCert)))
+      say(`Clients that verify PgBouncer's certificate need the new ${places.localCert}.`);
   }
   const hasChanged = await applyListen(
     system,

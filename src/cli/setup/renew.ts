@@ -1,3 +1,4 @@
+import { describeError } from '../../domain/errors.js';
 import { EtcdVipStore } from '../../adapters/etcd/stores/hosts/vip-store.js';
 import { installedNotices } from '../../operations/recovery/installed.js';
 import { standDownIfLost } from '../../operations/recovery/stand-down.js';
@@ -5,6 +6,7 @@ import type { Host } from '../../setup/host.js';
 import { externalEtcdSettings } from '../../setup/programs/external-etcd.js';
 import { places } from '../../setup/places.js';
 import { renew, renewCertificate, replaceExpired } from '../../setup/certificates/renew.js';
+import { copySiteCertificate, siteWish } from '../../setup/certificates/site-certificate.js';
 import { System } from '../../setup/system.js';
 import { followVip } from '../../setup/vip/follow.js';
 import { localPorts } from '../../setup/vip/ports.js';
@@ -21,6 +23,10 @@ export const run: Command<'renew'> = async ({ config, flags, log, signal, stdout
   // In the configuration file or the environment, `force` is meant for pgcm failover, and the timer would see it too.
   const isForced = config.force && flags?.has('force') === true;
   await replaceExpired({ system, host, say, signal });
+  // This needs no etcd, and must not keep pgcm's own certificate from being renewed.
+  await copySiteCertificate(system, await siteWish(system, signal), say).catch((error: unknown) =>
+    say(`cannot copy the certificate for clients: ${describeError(error)}`),
+  );
   const notices = await installedNotices(log);
   const etcd = await openEtcd(config, log, undefined, notices);
   try {

@@ -28,6 +28,7 @@ import { PauseRequestHandler } from '../../proxy/holding/pause-request-handler.j
 import { overrideChore } from '../../proxy/pools/override-chore.js';
 import { PoolKeeper } from '../../proxy/pools/pool-keeper.js';
 import { PooledWatch } from '../../proxy/pools/pooled-watch.js';
+import { skippedWhile, type Chore } from '../../util/tasks/chores.js';
 import { Registrar } from '../../proxy/registrar.js';
 import { RouteApplier } from '../../proxy/routing/route-applier.js';
 import { RouteViews, type ReplicaRules } from '../../proxy/routing/route-views.js';
@@ -46,6 +47,8 @@ import { waitingWatch } from '../../proxy/holding/waiting-watch.js';
 export interface ProxyParts {
   readonly identity: Pick<ProxyState, 'id' | 'host' | 'instance' | 'version'>;
   readonly certificateExpires?: () => Date | undefined;
+  /** Looks for a new certificate for clients, which `config` then names. */
+  readonly siteCopy?: Chore | undefined;
   readonly routes: RouteStore;
   readonly detours?: DetourFeed;
   readonly topologies: Pick<TopologyStore, 'follow'>;
@@ -412,6 +415,9 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
         pooled && waitingClients.deferring(pooled),
         ...waiting,
         ...paths.values(),
+        // Its RELOAD can wait until the clients are resumed.
+        parts.siteCopy &&
+          skippedWhile(() => pauses.pausing.value || waitingClients.comeFirst, parts.siteCopy),
         ...[
           ...keepers,
           ...keeperOf(parts.endpoints?.readOnly?.bouncer),

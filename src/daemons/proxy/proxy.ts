@@ -9,6 +9,7 @@ import { apiServer } from '../../adapters/grpc/server.js';
 import { TemplatedOutput } from '../../proxy/outputs/templated-output.js';
 import { BouncerAbilities } from '../../adapters/pgbouncer/abilities.js';
 import { PgBouncerIni, type PgBouncerIniOptions } from '../../adapters/pgbouncer/pgbouncer-ini.js';
+import { SiteCopy } from '../../adapters/pgbouncer/loading/site-copy.js';
 import { askClients } from '../../adapters/postgres/client/clients.js';
 import { HandshakeProbe } from '../../adapters/postgres/client/handshake-probe.js';
 import type { PostgresTls } from '../../adapters/postgres/client/login.js';
@@ -55,8 +56,16 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
   const waitingClients = new WaitingClients();
   const staged = stagedFiles({ timeout: config['pgbouncer-timeout'], log, waitingClients });
   const writer = staged.add(config['pgbouncer-config-file'], bouncers);
+  // Only the PgBouncers of `pgcm init` and `pgcm join` can have such a copy.
+  const siteCopy =
+    config['pgbouncer-password-file'] === places.bouncerPassword ? new SiteCopy(places) : undefined;
+  await siteCopy?.look(signal);
   // Read the pgbouncer.ini template first: if it is invalid, pgcm exits before it has changed anything.
-  const bouncerConfig = await openTemplate(config, { abilities, readers: bouncers, writer }, signal);
+  const bouncerConfig = await openTemplate(
+    config,
+    { abilities, readers: bouncers, writer, siteCopy },
+    signal,
+  );
   await abilities.look(signal);
   const etcdTls = await certificates('etcd', config, log);
   const notices = isOwnEtcd(config) ? await installedNotices(log, places.proxyState) : undefined;
@@ -82,6 +91,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
     bouncers,
     connections: bouncers.map(({ connections }) => connections),
     config: bouncerConfig,
+    siteCopy,
     detours: detourFeed(config, etcd, bouncerConfig),
     endpoints,
     waitingClients,
@@ -147,7 +157,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
 /** Opens the template of pgbouncer.ini. An invalid template is a usage error (exit status 2). */
 async function openTemplate(
   config: ConfigOf<'proxy'>,
-  pgbouncer: Pick<PgBouncerIniOptions, 'abilities' | 'readers' | 'writer'>,
+  pgbouncer: Pick<PgBouncerIniOptions, 'abilities' | 'readers' | 'writer' | 'siteCopy'>,
   signal: AbortSignal,
 ): Promise<PgBouncerIni> {
   try {

@@ -29,6 +29,7 @@ type PassedOn =
   | 'bouncers'
   | 'connections'
   | 'config'
+  | 'siteCopy'
   | 'endpoints'
   | 'waitingClients'
   | 'trials'

@@ -8,8 +8,9 @@ import type { ProgramVersions } from '../checks/versions.js';
  * - `host`: the certificate with which pgcm and etcd identify the host.
  * - `server`: the site's own certificate for PostgreSQL, which a takeover has kept.
  * - `localhost`: the one for the clients of PgBouncer on an application host.
+ * - `clients`: the site's own certificate for the clients of PgBouncer.
  */
-export const certificateKinds = ['ca', 'host', 'server', 'localhost'] as const;
+export const certificateKinds = ['ca', 'host', 'server', 'localhost', 'clients'] as const;
 
 export interface CertificateEnd {
   readonly kind: (typeof certificateKinds)[number] | 'unknown';
@@ -20,6 +21,8 @@ export interface CertificateEnd {
 export interface HostReport {
   readonly name: string;
   readonly certificates: readonly CertificateEnd[];
+  /** Why the files of the site's certificate for clients cannot be used. */
+  readonly clientTlsProblem?: string | undefined;
   /** The systemd units whose program or libraries were replaced since their start. */
   readonly old: readonly string[];
   /** What is installed. Earlier releases do not report it. */
@@ -139,5 +142,6 @@ export const byEnd = (all: readonly HostCertificate[]): readonly HostCertificate
 export function describeCertificate({ kind, host }: HostCertificate): string {
   if (kind === 'ca') return 'the certificate of the CA';
   if (kind === 'server') return `PostgreSQL's own certificate on ${host}`;
+  if (kind === 'clients') return `the certificate for clients on ${host}`;
   return kind === 'localhost' ? `the certificate for localhost on ${host}` : `the certificate of ${host}`;
 }

@@ -37,12 +37,16 @@ export async function certificateEnds(
   const [trusted, own] = [await system.read(places.ca), await system.read(places.cert)];
   const end = (pem: string | undefined): number | undefined => certificatesOfPem(pem).map(endOf)[0];
   const kept = server !== undefined && commonNameOf(server) !== DATABASE_HOST ? server : undefined;
-  const [keptEnd, aboveKept] = [end(kept), authorityEnd(kept, trusted)?.getTime()];
+  const chainEnd = (pem: string | undefined, above?: string): number | undefined => {
+    const first = end(pem);
+    return first && Math.min(first, authorityEnd(pem, above)?.getTime() ?? first);
+  };
   const ends = [
     ['ca', authorityEnd(own, trusted)?.getTime()],
     ['host', end(own)],
-    ['server', keptEnd && Math.min(keptEnd, aboveKept ?? keptEnd)],
+    ['server', chainEnd(kept, trusted)],
     ['localhost', end(await system.read(places.localCert))],
+    ['clients', chainEnd(await system.read(places.siteCert))],
   ] as const;
   return ends.flatMap(([kind, at]) =>
     at === undefined ? [] : [{ kind, expires: new Date(at).toISOString() }],

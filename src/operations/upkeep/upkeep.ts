@@ -13,6 +13,7 @@ import { reading } from '../../setup/programs/etcd.js';
 import { places } from '../../setup/places.js';
 import { keepRepositoryKeys, repositoryKeys } from '../../setup/certificates/repository-keys.js';
 import { storedSecrets } from '../../setup/certificates/cluster-secrets.js';
+import { siteWish } from '../../setup/certificates/site-certificate.js';
 import { installedVersions } from '../../setup/versions.js';
 import { keyId } from '../../util/crypto/seal.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
@@ -116,6 +117,7 @@ export class Upkeep {
       say(`cannot read PostgreSQL's certificate: ${describeError(error)}`);
       return undefined;
     });
+    const site = await siteWish(system, signal);
     const report = {
       stage: '',
       problem: '',
@@ -123,6 +125,7 @@ export class Upkeep {
       name,
       shutDown: undefined,
       certificates: await certificateEnds(system, server),
+      clientTlsProblem: site.kind === 'unusable' ? site.problem : undefined,
       old: await oldUnits(system),
       keys: (await repositoryKeys()).map(keyId),
     };

@@ -197,6 +197,8 @@ const OWN_FILES = [
     places.key,
     places.postgresCert,
     places.postgresKey,
+    places.siteCert,
+    places.sitePair,
   ],
   ...[places.standbyPassword, places.bridge, places.names, places.ca, places.caKey, places.secrets],
 ];

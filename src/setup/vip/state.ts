@@ -57,7 +57,9 @@ async function probeVip(vip: string, signal: AbortSignal): Promise<VipState> {
 }
 
 export function holderOf({ answer, members }: VipState): string | undefined {
-  return members.find(({ address }) => answer?.certificate?.checkIP(address) !== undefined)?.name;
+  const named = members.filter(({ address }) => answer?.certificate?.checkIP(address) !== undefined);
+  // A site may give one certificate to all hosts.
+  return named.length === 1 ? named[0]?.name : undefined;
 }
 
 /** Why this member does not follow the virtual address in etcd. Undefined if it does. */

@@ -18,6 +18,16 @@ export interface Chore<Snapshot = unknown> {
   end?(): Promise<void>;
 }
 
+export function skippedWhile(isSkipped: () => boolean, chore: Pick<Chore, 'name' | 'every' | 'look'>): Chore {
+  return {
+    name: chore.name,
+    every: chore.every ?? 0,
+    look: async (signal, snapshot) => {
+      if (!isSkipped()) await chore.look(signal, snapshot);
+    },
+  };
+}
+
 /**
  * Starts the chores together, and gives them the same snapshot. A chore that is still busy misses the round. So it
  * delays no other, and never gets an old snapshot.

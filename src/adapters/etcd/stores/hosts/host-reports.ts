@@ -11,7 +11,7 @@ import { StoredRecord } from '../stored-record.js';
 export const certificateEnd = {
   kind: openChoice(
     certificateKinds,
-    '"server" is a certificate of PostgreSQL that a takeover has kept. "localhost" is the one for clients on an application host.',
+    '"server" is a certificate of PostgreSQL that a takeover has kept. "localhost" is the one for clients on an application host. "clients" is that of the option client-tls-cert.',
   ),
   expires: date('The end of its validity, or of that of its chain.'),
 };
@@ -23,6 +23,10 @@ export const hostReport = new StoredRecord<HostReport>(
     object({
       name: z.string().regex(MEMBER_NAME).meta({ description: 'The name of the host.' }),
       certificates: list(object(certificateEnd), 10, 'The certificates that the host uses.'),
+      client_tls_problem: text(
+        1_000,
+        'Why the files of client-tls-cert and client-tls-key cannot be used. Otherwise omitted.',
+      ).optional(),
       old: list(id(''), 20, 'The systemd units whose program or libraries were replaced since their start.'),
       versions: object({
         postgres: text(32, 'The major version of PostgreSQL.').optional(),
@@ -46,6 +50,7 @@ export const hostReport = new StoredRecord<HostReport>(
       keys: list(id(''), 50, "The ids of the host's keys for the record of the backup repository."),
     }),
     'answer',
+    'clientTlsProblem',
     'shutDown',
     'versions',
   ),

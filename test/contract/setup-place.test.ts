@@ -10,9 +10,15 @@ import { describePlace, firstPlace } from '../../src/setup/init/first-place.js';
 import { secretsFor } from '../../src/setup/init/first-secrets.js';
 import type { ChosenPlace, InitOptions } from '../../src/setup/init/init-options.js';
 import { places } from '../../src/setup/places.js';
-import { clientUrl, databaseHostConfig, etcdAccess } from '../../src/setup/programs/configuration.js';
+import {
+  clientUrl,
+  databaseHostConfig,
+  etcdAccess,
+  withServerPort,
+} from '../../src/setup/programs/configuration.js';
 import { prepareDataFolder, requireDataFolder } from '../../src/setup/programs/data-place.js';
 import { System, type Access, type SystemRunOptions } from '../../src/setup/system.js';
+import { newTemplate } from '../../src/setup/programs/bouncer.js';
 
 const { signal } = new AbortController();
 const host = { name: 'pg01', address: '10.0.0.1' };
@@ -120,6 +126,14 @@ it('a chosen port must be free, also later', async (t) => {
   await assert.rejects(placeIn(`${folder}/data`), /already uses the port/);
   for (const unfit of [543, 6432, 8632])
     await assert.rejects(firstPlace(given({ port: unfit }), '17'), /cannot have the port/);
+});
+
+it("PgBouncer's template from an earlier cluster gets the new port", async () => {
+  const own = 'billing = host=10.0.0.9 port=5432\nother = host={{.Host}} port=5440\n';
+  assert.equal(
+    withServerPort(own + (await newTemplate('app', 5432)), 5433),
+    own + (await newTemplate('app', 5433)),
+  );
 });
 
 it('a restore names the values of the kit that it drops unasked', async () => {

@@ -11,7 +11,7 @@ import { ifExists } from '../../util/files/if-exists.js';
 import { packageFile } from '../../util/files/package-root.js';
 import { withBouncerAccess } from './bouncer-access.js';
 import { newPassword, readSecrets } from '../certificates/cluster-secrets.js';
-import { bouncerTemplate } from './configuration.js';
+import { bouncerTemplate, withServerPort } from './configuration.js';
 import { configuredEndpoints, pooledEndpoint, type LocalEndpoint } from './endpoints.js';
 import { reading, withEtcd } from './etcd.js';
 import { signLocalCertificate } from '../certificates/identity.js';
@@ -71,6 +71,7 @@ export async function startBouncer(
 ): Promise<void> {
   await system.folder(places.bouncer, folder);
   if (host === 'app') await signLocalCertificate(system, signal);
+  await adaptEarlierTemplate(system, port);
   const usual = await newTemplate(host, port);
   // A database host must not begin with all addresses. An application host must not open any before it has the rules.
   await writeTemplate(
@@ -96,8 +97,20 @@ async function writeTemplate(system: System, usual: string): Promise<void> {
   if (takeover === undefined && bouncer?.authType !== 'hba') return system.create(path, fresh, file);
   await system.create(places.bouncerRules, bouncerRules([], { aliases: new Map(), interfaces: [] }), file);
   await system.create(path, withClientRules(fresh), file);
+  await editTemplate(system, withClientRules);
+}
+
+/** `pgcm leave` keeps the template, and the next cluster of this host may have another port. */
+async function adaptEarlierTemplate(system: System, port: number): Promise<void> {
+  const text = (await system.read(places.bouncerTemplate)) ?? '';
+  if (withServerPort(text, port) !== text && !(await system.isActive('pgcm-proxy')))
+    await editTemplate(system, (earlier) => withServerPort(earlier, port));
+}
+
+async function editTemplate(system: System, change: (text: string) => string): Promise<void> {
+  const path = places.bouncerTemplate;
   const template = editable(await readAs(system, 'pgcm-proxy', path));
-  const changed = withClientRules(template.text);
+  const changed = change(template.text);
   if (changed === template.text) return;
   await keepCopy(system, path, 'pgcm-proxy');
   await system.write(path, template.toBytes(changed), file);

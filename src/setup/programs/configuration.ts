@@ -191,6 +191,14 @@ export function bouncerTemplate(example: string, host: 'database' | 'app', port:
   }, example);
 }
 
+/** Gives a template from `bouncerTemplate` another port of PostgreSQL. Entries for other servers keep theirs. */
+export function withServerPort(template: string, port: number): string {
+  const [, earlier] = /^\* = host=\{\{\.Host\}\} port=(\d+)/m.exec(template) ?? [];
+  return template.replace(/^([^;\n]*\}\} port=)(\d+)/gm, (entry, start: string, found: string) =>
+    found === earlier ? `${start}${port}` : entry,
+  );
+}
+
 const clientTls = (host: 'database' | 'app'): string => `
 
 ; TLS for clients that ask for it.

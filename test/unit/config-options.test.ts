@@ -124,6 +124,8 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   remove: 'true',
   'ca-cert': '/etc/ca.crt',
   'ca-key': '/etc/ca.key',
+  'client-tls-cert': '/etc/ssl/db.crt',
+  'client-tls-key': '/etc/ssl/private/db.key',
   hosts: '2',
   'etcd-namespace': '/pgcm-clusters/shop',
   'etcd-endpoints': 'https://a:2379,https://b:2379',

@@ -393,7 +393,7 @@ export const argumentTexts: Readonly<Partial<Record<Topic, string>>> = {
   restart: '[MEMBER...]',
   rebuild: 'MEMBER',
   listen: '[ADDRESS...]',
-  certificates: '[list | clients | names NAME... | replace-ca]',
+  certificates: '[list|clients|names NAME...|replace-ca]',
   'hand-over-port': 'FILE',
   'recover-data': 'ACTION',
   follow: 'ACTION',

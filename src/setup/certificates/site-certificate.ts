@@ -54,7 +54,10 @@ export async function copySiteCertificate(
   wish: SiteWish,
   say: (text: string) => void,
 ): Promise<void> {
-  if (wish.kind === 'unusable') return say(`PgBouncer keeps its certificate for clients: ${wish.problem}`);
+  if (wish.kind === 'unusable') {
+    say(`PgBouncer keeps its certificate for clients: ${wish.problem}`);
+    return;
+  }
   if (wish.kind === 'none') return dropCopy(system);
   const { chain, key } = wish.found;
   await system.write(places.sitePair, key + chain, onlyPostgres);

@@ -148,6 +148,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     examples: [
       'pgcm init',
       'pgcm init --postgres-version 18',
+      'pgcm init --postgres-data-dir /srv/pgcm/data --postgres-port 5433',
       'pgcm init --existing /var/lib/postgresql/17/main --dry-run',
       'pgcm init --from-backup pgcm-kit.json --follow --delay 1h',
     ],
@@ -194,7 +195,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   renew: { examples: ['pgcm renew', 'pgcm renew --force'], options: ['force'] },
   certificates: {
     examples: ['pgcm certificates', 'pgcm certificates names db.example.com', 'pgcm certificates replace-ca'],
-    options: ['remove', 'ca-cert', 'ca-key', 'force', 'dry-run'],
+    options: ['client-tls-cert', 'client-tls-key', 'remove', 'ca-cert', 'ca-key', 'force', 'dry-run'],
   },
   upkeep: { examples: ['pgcm upkeep'], options: [] },
   'hand-over-port': {

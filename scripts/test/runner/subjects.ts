@@ -152,15 +152,17 @@ export const subjects: readonly Subject[] = [
   subject(
     'setup',
     [
-      'install|units|journey-first-day|manual|round-trip|native-takeover|move-configuration|(join|leave|remove|setup)-.*',
+      'install|units|journey-first-day|journey-company|manual|round-trip|native-takeover|move-configuration|(join|leave|remove|setup)-.*',
     ],
     src('setup/ cli/setup/'),
     'systemd/',
   ),
   subject(
     'certificates-and-api',
-    ['certificates|certificate-reload|renew|cli-tls|grpc-limits'],
-    src('setup/certificates/ operations/upkeep/ cli/setup/certificates cli/setup/renew adapters/grpc/'),
+    ['certificates|certificate-reload|site-certificate|renew|cli-tls|grpc-limits'],
+    src(
+      'setup/certificates/ operations/upkeep/ cli/setup/certificates cli/setup/site-certificate cli/setup/renew adapters/grpc/',
+    ),
     'proto/',
   ),
   subject(

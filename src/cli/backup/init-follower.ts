@@ -12,6 +12,7 @@ import type { CommandContext } from '../context.js';
 import { printResult, textOutput } from '../setup/results.js';
 import { showPlan } from '../setup/setup.js';
 import { showFollower } from '../status/follower.js';
+import { describePlace } from '../../setup/init/first-place.js';
 
 /** `pgcm init --from-backup KIT --follow`. It asks for all that a takeover needs, so that nothing is missing on that day. */
 export async function initFollower(
@@ -38,6 +39,7 @@ export async function initFollower(
       'existing',
     ),
   );
+  stdout.write(await describePlace(given, secrets.place));
   const steps = [
     followStep(given, backup, secrets, [
       ...(flags?.has('delay') === true ? [`--delay=${formatDuration(config.delay)}`] : []),
@@ -62,7 +64,9 @@ export async function initFollower(
 
 /** @throws PgcmError `usage` for a flag that `pgcm init` would ignore */
 export function requireFittingFlags(follows: boolean, flags: ReadonlySet<string> | undefined): void {
-  const unfit = follows ? ['clone', 'to', 'vip', 'listen', 'member-address'] : ['delay', 'discard-data'];
+  const unfit = follows
+    ? ['clone', 'to', 'vip', 'listen', 'member-address', 'client-tls-cert', 'client-tls-key']
+    : ['delay', 'discard-data'];
   const name = unfit.find((one) => flags?.has(one));
   if (name !== undefined)
     throw new PgcmError('usage', `--${name} ${follows ? 'does not go with' : 'needs'} --follow`);

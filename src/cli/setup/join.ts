@@ -17,7 +17,10 @@ import { joinVip } from './vip.js';
 import { requireVersions } from '../../setup/versions.js';
 import { unreadableEtcdFiles } from '../../setup/preconditions/files.js';
 import { refuseFor } from '../../setup/takeover/obstacles.js';
+import { siteCertificateSteps } from './site-certificate.js';
 import { requireNoFollower } from '../../setup/init/follower.js';
+import { correctionSteps } from '../../setup/init/correction.js';
+import { checkAddress } from '../../setup/init/given-address.js';
 
 export const run: Command<'join'> = async (context) => {
   const [{ config, signal }, stdout] = [context, textOutput(context)];
@@ -26,6 +29,11 @@ export const run: Command<'join'> = async (context) => {
   if (app && witness) throw new PgcmError('usage', 'a host is either an application host or a witness');
   if (witness && config.listen.length > 0)
     throw new PgcmError('usage', 'a witness serves no clients. Leave out --listen');
+  if (witness && config['client-tls-cert'] !== '')
+    throw new PgcmError(
+      'usage',
+      'a witness serves no clients. Leave out --client-tls-cert and --client-tls-key',
+    );
   if (via === '' || token === '') {
     const what = via === '' ? 'the name of a database host' : 'the token';
     const advice = 'Run `pgcm token` on a database host. It prints the whole command';
@@ -38,7 +46,11 @@ export const run: Command<'join'> = async (context) => {
       { cause },
     );
   });
-  const host = await thisHost(config, address);
+  const found = await thisHost(config, address);
+  // Nobody connects to an application host at this address.
+  const { host, warning } =
+    app || config['member-address'] === '' ? { host: found, warning: '' } : await checkAddress(found);
+  context.stderr.write(warning);
   const system = new System(signal);
   await requirePackage(system, 'join');
   if (await system.exists(places.movingIn)) {
@@ -65,9 +77,13 @@ export const run: Command<'join'> = async (context) => {
   const given = { via, token: parseToken(token), host, system, signal, listen, ...access };
   if (!witness) refuseFor(await unreadableEtcdFiles(given, app ? 'app' : 'database'));
   let survival = '';
-  const steps = app
+  const joining = app
     ? appSteps(given)
-    : (witness ? witnessSteps : databaseSteps)(given, (text) => (survival += text));
+    : [
+        ...(await correctionSteps(given, 'join')),
+        ...(witness ? witnessSteps : databaseSteps)(given, (text) => (survival += text)),
+      ];
+  const steps = [...joining, ...(await siteCertificateSteps(config, system, signal))];
   stdout.write(`${host.name} (${host.address}) is joining the cluster of ${via}.\n\n`);
   const kind = app ? 'app' : witness ? 'witness' : 'database';
   if (config['dry-run']) {

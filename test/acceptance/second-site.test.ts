@@ -88,8 +88,19 @@ describe('a clone and a second site', () => {
     await fails('far1', `${INIT} --follow`, /has only .* free/);
     await run('far1', `umount /var/lib/postgresql && ${INIT} --follow`);
     await untilStatus('far1', /All is well/);
-    await fails('far1', 'pgcm init', /is a follower/);
+    for (const command of ['init', 'backup list', 'failover'])
+      await fails('far1', `pgcm ${command}`, /is a follower/);
     await fails('far1', INIT, /may still run/);
+  });
+
+  it('it names a file of the source that its host lacks, but none that a takeover makes', async () => {
+    for (const host of databaseHosts)
+      await run(host, 'install -m 644 /etc/pgcm/tls/ca.crt /etc/ssl/client-ca.crt');
+    await run('pg01', 'pgcm config set ssl_ca_file=/etc/ssl/client-ca.crt');
+    await untilStatus('far1', /client-ca\.crt" is missing/);
+    await fails('far1', `${INIT} --force`, /client-ca\.crt" is missing/);
+    await run('pg01', 'pgcm config set ssl_ca_file=/etc/pgcm/tls/ca.crt');
+    await untilStatus('far1', /All is well/);
   });
 
   it('it survives its reboot, and a failover of the source', async () => {

@@ -3,20 +3,13 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { Client } from 'pg';
-import { killRestored } from '../../src/operations/restore/separate-server.js';
 import { eventually } from '../support/eventually.js';
+import { followerHost, pgcm } from './follower-host.js';
 import { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';
 import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
-
-async function pgcm(member: NativeMember, status: number, ...args: string[]) {
-  const result = await member.pgcm(...args);
-  assert.equal(result.status, status, result.stdout + result.stderr);
-  return status === 0 ? result.stdout : result.stderr;
-}
 
 const ROWS = 'SELECT count(*) FROM t';
 
@@ -25,6 +18,7 @@ describe('a follower', () => {
   const repository = join(folder, 'repository');
   const kit = join(folder, 'kit.json');
   let source: NativeCluster, far: NativeCluster, primary: NativeMember, follower: NativeMember;
+  const { read, crash, follow, says, answers } = followerHost(() => follower, kit);
 
   before(async () => {
     mkdirSync(repository);
@@ -44,39 +38,6 @@ describe('a follower', () => {
     rmSync(folder, { recursive: true });
   });
 
-  async function crash() {
-    await follower.stop('SIGKILL');
-    await killRestored(`${follower.data}.pgcm-follow`);
-  }
-
-  async function follow(...flags: string[]) {
-    await follower.stop();
-    await pgcm(follower, 0, 'follow', 'begin', '--from-backup', kit, ...flags);
-    follower.start('follow', 'run');
-  }
-
-  async function read(sql: string) {
-    const client = new Client({ host: join(follower.state, 'follower'), user: 'postgres' }).on(
-      'error',
-      () => undefined,
-    );
-    await client.connect();
-    return (await client.query<unknown[]>({ text: sql, rowMode: 'array' }).finally(() => client.end()))
-      .rows[0]?.[0];
-  }
-
-  async function says(pattern: RegExp) {
-    let said = '';
-    const matches = async () => {
-      const { status, stdout, stderr } = await follower.pgcm('follow', 'status');
-      return pattern.test((said = `${status}: ${stdout}${stderr}`));
-    };
-    await eventually(matches, { limit: 70_000, every: 2_000 }).catch(() => assert.fail(said + logOfServer()));
-  }
-
-  const logOfServer = () =>
-    readFileSync(join(follower.state, 'follower/postgresql.log'), 'utf8').slice(-1_500);
-
   /** Commits a row, and archives it. @returns the path of its segment */
   async function archiveRow() {
     await primary.ask('INSERT INTO t VALUES (1)');
@@ -89,11 +50,7 @@ describe('a follower', () => {
 
   async function catchesUp() {
     await archiveRow();
-    const expected = await primary.ask(ROWS);
-    await eventually(async () => (await read(ROWS).catch(String)) === expected, {
-      limit: 60_000,
-      every: 300,
-    }).catch(() => assert.fail(follower.lastLines() + logOfServer()));
+    await answers(ROWS, await primary.ask(ROWS));
   }
 
   it('replays the archive, and has no lag behind an idle source', async () => {

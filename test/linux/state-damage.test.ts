@@ -96,6 +96,7 @@ const rows: Record<StateFile, Row> = {
   'notify.json': { sound: { id: '1', webhook: '', heartbeat: '' }, read: readReceivers },
   'follower/record.json': { sound: { pgcm_follower: 1, dataDirectory: '/data', location: '/backups', system: '7', delay: 0 }, read: () => follower.record() },
   'follower/released': { sound: '00000002000000000000000A 000000010000000000000008 000000010000000000000009\n', read: () => follower.released() },
+  'follower/pause.json': { sound: { position: '0/3000148' }, read: () => follower.pause(), assumed: 0n },
   'follower/report.json': { sound: { at: 1, problems: [] }, read: () => follower.report() },
   'follower/site.json': { sound: { pgcm_site: 1 }, read: () => follower.site(), assumed: '' },
 }; // oxfmt-ignore

@@ -87,6 +87,26 @@ describe('the presence of a cluster in its repository', () => {
     assert.equal(files.files.has(SITE_RECORD), false);
   });
 
+  it('tells the WAL position of a standby only while that streams', async (test) => {
+    const files = new FakeRepository();
+    const answer = {
+      kind: 'answered' as const,
+      system: '7',
+      inRecovery: true,
+      timeline: 0,
+      received: 3,
+      position: 16n,
+      receives: true,
+      clockAhead: 0,
+    };
+    start(test, files, { answer: () => answer });
+    const tells = (text: string) =>
+      eventually(() => files.files.get(heartbeatName('h1'))?.text.includes(text) === true);
+    await tells('"position":"0/10","timeline":3');
+    answer.receives = false;
+    await tells('"written":null');
+  });
+
   it('has ended if the heartbeats stay the same, unless the repository is full', async () => {
     const files = new FakeRepository();
     await files.writeText(heartbeatName('h1'), 'old');

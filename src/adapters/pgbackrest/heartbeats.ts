@@ -1,5 +1,7 @@
 import { randomUUID } from 'node:crypto';
+import { z } from 'zod';
 import { describeError, PgcmError } from '../../domain/errors.js';
+import { formatPosition, parsePosition } from '../../domain/replication/wal-position.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { until } from '../../util/time/until.js';
 import type { PgBackRest } from './pgbackrest.js';
@@ -22,8 +24,40 @@ export const heartbeatName = (host: string): string => PREFIX + host.replace(/[^
 
 export const isHeartbeat = (name: string): boolean => name.startsWith(PREFIX) && !name.includes('.');
 
-export const heartbeatText = (member: string): string =>
-  `${JSON.stringify({ pgcm_heartbeat: 1, member, at: new Date().toISOString(), beat: randomUUID() })}\n`;
+/** How far a cluster has written. With this, a follower can tell a source that fails to archive from an idle one. */
+export interface WrittenWal {
+  readonly system: string;
+  readonly timeline: number;
+  readonly position: bigint;
+}
+
+export function heartbeatText(member: string, wal: WrittenWal | undefined): string {
+  const written = wal === undefined ? null : { ...wal, position: formatPosition(wal.position) };
+  return `${JSON.stringify({ pgcm_heartbeat: 1, member, at: new Date().toISOString(), beat: randomUUID(), written })}\n`;
+}
+
+const heartbeat = z.object({
+  beat: z.string(),
+  /** Null if the member does not know. */
+  written: z
+    .object({
+      system: z.string(),
+      timeline: z.number(),
+      position: z.string().transform((text) => parsePosition(text) ?? 0n),
+    })
+    .nullable(),
+});
+
+/** The heartbeats in a result of `signsIn`, except for damaged ones, and those of releases up to 0.4.0. */
+export function heartbeatsIn(signs: string): readonly z.infer<typeof heartbeat>[] {
+  return (JSON.parse(signs) as readonly unknown[]).slice(1).flatMap((text) => {
+    try {
+      return heartbeat.parse(JSON.parse(String(text)));
+    } catch {
+      return [];
+    }
+  });
+}
 
 export type HeartbeatFiles = Pick<PgBackRest, 'list' | 'readText' | 'writeText' | 'remove' | 'inventory'>;
 

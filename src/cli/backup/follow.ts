@@ -1,12 +1,22 @@
+import { existsSync } from 'node:fs';
 import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { PgcmError } from '../../domain/errors.js';
 import { beginFollowing } from '../../operations/follower/begin.js';
 import { FollowerData } from '../../operations/follower/data.js';
+import type { FutureHost } from '../../operations/follower/readiness.js';
 import { FollowerService } from '../../operations/follower/service.js';
 import { FollowerTakeover } from '../../operations/follower/take-over.js';
+import { places } from '../../setup/places.js';
+import { postgresSettings } from '../../setup/programs/configuration.js';
 import type { Command } from '../context.js';
 import { showFollower } from '../status/follower.js';
 import { backupSource } from './create.js';
+
+const AFTER_INIT: FutureHost = {
+  settingsFile: places.postgresSettings,
+  settings: postgresSettings,
+  files: [places.ca, places.cert, places.key, places.postgresCert, places.postgresKey],
+};
 
 /** `pgcm follow`: the work of a follower that needs the owner of the data. */
 export const run: Command<'follow'> = async ({ config, flags, words = [], log, signal, stdout }) => {
@@ -16,6 +26,7 @@ export const run: Command<'follow'> = async ({ config, flags, words = [], log, s
     'postgres-data-dir': config['postgres-data-dir'] || '/nonexistent',
   });
   const say = (text: string): unknown => stdout.write(`${text}\n`);
+  const host = existsSync(places.follower) ? AFTER_INIT : undefined;
   switch (words.join(' ')) {
     case 'begin': {
       const wish = {
@@ -29,11 +40,11 @@ export const run: Command<'follow'> = async ({ config, flags, words = [], log, s
     }
     case 'run': {
       const data = await FollowerData.find(options);
-      if (data !== undefined) await new FollowerService(data, log).run(signal);
+      if (data !== undefined) await new FollowerService(data, host, log).run(signal);
       return 0;
     }
     case 'check':
-      await (await FollowerTakeover.find(options, await backupSource(config, say)))?.check(signal);
+      await (await FollowerTakeover.find(options, await backupSource(config, say)))?.check(host, signal);
       return 0;
     case 'status':
       return showFollower(options.stateDirectory, stdout);

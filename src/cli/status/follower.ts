@@ -5,6 +5,7 @@ import { oneLine } from '../../domain/one-line.js';
 import { formatAge, spanText } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { FollowerFiles, type FollowerReport } from '../../operations/follower/files.js';
+import { roundedSize } from '../../util/text/sizes.js';
 import type { CommandOutput } from '../context.js';
 import { paragraphs, print, type Line } from '../terminal/lines.js';
 import type { LiveContent } from '../terminal/live.js';
@@ -27,15 +28,15 @@ export async function followerStatus(stateDirectory: string): Promise<LiveConten
     );
   const { location, delay, dataDirectory } = record;
   const report = await files.report();
-  const { position, lastCommitAt, behind } = report ?? {};
+  const { position, lastCommitAt } = report ?? {};
+  const stale = whyStale(report);
+  const { behind, unarchived } = (stale === undefined ? report : undefined) ?? {};
   // On a full disk, the service cannot say so.
   const lack = await new Room('the follower', hostname(), FOR_HOST).lack([
     [dataDirectory, 0],
     [stateDirectory, 0],
   ]);
-  const wrong = [lack, ...(report?.problems ?? []), whyStale(report)]
-    .filter((text) => text !== undefined)
-    .map(oneLine);
+  const wrong = [lack, ...(report?.problems ?? []), stale].filter((text) => text !== undefined).map(oneLine);
   const verdict: readonly Line[] =
     wrong.length === 0
       ? [{ text: 'All is well.', tone: 'good' }]
@@ -43,11 +44,19 @@ export async function followerStatus(stateDirectory: string): Promise<LiveConten
   const facts = [
     `Follows      ${location}${delay > 0 ? `, with a delay of ${spanText(delay)}` : ''}`,
     `Behind       ${describeLag(behind)}`,
+    `Would lose   ${describeLoss(unarchived)}`,
     `Position     ${position ?? 'unknown'}`,
-    `Last commit  ${lastCommitAt ?? 'none since the backup'}`,
+    `Last commit  ${lastCommitAt ?? 'none replayed since the backup'}`,
     `Read it      runuser -u postgres -- psql -h ${files.folder} -p 5432 DATABASE`,
   ];
-  const follower = { location, delay_ms: delay, behind_ms: behind, position, last_commit_at: lastCommitAt };
+  const follower = {
+    location,
+    delay_ms: delay,
+    behind_ms: behind,
+    unarchived_bytes: unarchived,
+    position,
+    last_commit_at: lastCommitAt,
+  };
   return {
     exitStatus: wrong.length === 0 ? 0 : 1,
     lines: paragraphs(
@@ -69,6 +78,11 @@ function whyStale(report: FollowerReport | undefined): string | undefined {
   if (report !== undefined && Math.abs(Date.now() - report.at) <= MAX_REPORT_AGE) return undefined;
   const since = report === undefined ? 'yet' : `since ${new Date(report.at).toISOString()}`;
   return `the follower has not reported ${since}. See: journalctl --unit pgcm-follow`;
+}
+
+function describeLoss(bytes: number | undefined): string {
+  if (bytes === undefined) return 'unknown, without a WAL position from the source';
+  return `${bytes === 0 ? 'nothing' : `${roundedSize(bytes)} of WAL that is not archived`}, as of the source's last heartbeat`;
 }
 
 function describeLag(behind: Milliseconds | undefined): string {

@@ -7,6 +7,8 @@ export interface FollowerEvidence {
   /** Whether the follower has a whole copy of a backup. */
   readonly isComplete: boolean;
   readonly isGivenUp?: boolean;
+  /** An administrator who has paused the replay needs the data as it is. */
+  readonly isPaused?: boolean;
   /** What has taken the follower's last WAL out of the source's history. */
   readonly droppedBy?: 'failover' | 'restore';
   /** Whether the archive still has that WAL. */
@@ -17,13 +19,14 @@ export interface FollowerEvidence {
 export function mayReplaceFollowerData({
   isComplete,
   isGivenUp,
+  isPaused,
   droppedBy,
   isArchived,
 }: FollowerEvidence): FollowerPermit | undefined {
   const act = 'replace-follower-data';
   if (isGivenUp === true) return grant(act, 'given-up', 'an administrator has given up the data');
   if (!isComplete) return grant(act, 'exists-elsewhere', 'the copy of the backup is not complete');
-  if (droppedBy === 'failover' && isArchived === true)
+  if (droppedBy === 'failover' && isArchived === true && isPaused !== true)
     return grant(
       act,
       'exists-elsewhere',

@@ -125,6 +125,10 @@ export class Observer {
     return this.#running.unansweredSince;
   }
 
+  get lastAnswer(): LocalAnswer | undefined {
+    return this.#running.last?.answer;
+  }
+
   /** Whether PostgreSQL was a primary at the last look. */
   get isPrimary(): boolean {
     return this.#running.last?.local.state === 'primary';

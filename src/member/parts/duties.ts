@@ -80,6 +80,7 @@ function nativeDuties(
     log,
     known: () => shared.coordination,
     record: () => shared.trusted,
+    answer: () => observer.lastAnswer,
     isPrimary: () => shared.trusted?.primary === member && observer.isPrimary,
   });
   const imports =

@@ -14,12 +14,14 @@ import {
   heartbeatText,
   isHeartbeat,
   type HeartbeatFiles,
+  type WrittenWal,
 } from '../../adapters/pgbackrest/heartbeats.js';
 import { SITE_RECORD } from './site-record.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
 import { untilBeat } from '../../util/time/beat.js';
 import { requireNoSuccessor, SUCCESSOR_RECORD } from './successor.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
+import type { LocalAnswer } from '../../domain/replication/local-role.js';
 
 export interface PresenceParts {
   readonly files: HeartbeatFiles;
@@ -32,6 +34,7 @@ export interface PresenceOptions {
   /** Undefined until etcd has been read. */
   readonly known: () => Pick<Coordination, 'spec' | 'members'> | undefined;
   readonly record?: () => Entitlement | undefined;
+  readonly answer?: () => LocalAnswer | undefined;
   readonly isPrimary: () => boolean;
   /** Whether PostgreSQL's files say that backups are on. This counts while etcd cannot say it. */
   readonly wasOn: () => Promise<boolean>;
@@ -80,7 +83,7 @@ export class Presence implements Service {
   }
 
   async #beat(signal: AbortSignal): Promise<Milliseconds> {
-    const { self, known, wasOn, parts } = this.#options;
+    const { self, known, wasOn, parts, answer } = this.#options;
     const { isOn = known() === undefined && (await wasOn()), repository } = known()?.spec?.backup ?? {};
     if (!isOn) return this.#pace.look;
     const { files, isConfiguredFor } = await parts();
@@ -91,7 +94,7 @@ export class Presence implements Service {
     if (repository !== undefined && this.#seen?.repository === repository)
       this.#warnOfStrangers(this.#seen.files, found);
     this.#seen = { repository, files: found };
-    await files.writeText(heartbeatName(self.host), heartbeatText(self.name), signal);
+    await files.writeText(heartbeatName(self.host), heartbeatText(self.name, writtenWal(answer?.())), signal);
     return this.#pace.beat;
   }
 
@@ -160,6 +163,13 @@ export class Presence implements Service {
       },
     );
   }
+}
+
+/** A standby that streams tells it too, because a primary that cannot archive may not get its heartbeat out either. */
+function writtenWal(answer: LocalAnswer | undefined): WrittenWal | undefined {
+  if (answer === undefined || (answer.inRecovery && !answer.receives)) return undefined;
+  const { system, position, inRecovery, timeline, received = 0 } = answer;
+  return { system, position, timeline: inRecovery ? received : timeline };
 }
 
 /** pgBackRest would also write into an empty mount point, or create a folder that is gone. */

@@ -1,14 +1,16 @@
+import { truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 import { readControlFile, type DataControlFile } from '../../adapters/postgres/data/control-file.js';
 import { forLongWork } from '../../adapters/postgres/data/patience.js';
-import { exists, outerFoldersOf } from '../../adapters/postgres/disk/layout.js';
+import { exists, namesIn, outerFoldersOf, WAL } from '../../adapters/postgres/disk/layout.js';
 import { dropData, placeFor, relink } from '../../adapters/postgres/disk/places.js';
 import { FOR_HOST, Room } from '../../adapters/postgres/disk/room.js';
 import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
 import { makeFolder, replaceDurably } from '../../adapters/postgres/files.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
-import { timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
+import { readWal } from '../../adapters/postgres/wal/wal-reader.js';
+import { beginOf, SEGMENT_NAME, timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { FollowerPermit } from '../../domain/permits/follower-data.js';
 import { removeFile } from '../../util/files/folders.js';
@@ -20,6 +22,7 @@ import { copyFiles, type OnProgress } from '../restore/recover.js';
 import { backupsOn, type RestoreRoute } from '../restore/route.js';
 import { killRestored, SeparateServer } from '../restore/separate-server.js';
 import { FollowerFiles, type FollowerRecord } from './files.js';
+import { ReplayPause } from './pause.js';
 import { SourceArchive, COPY_ANEW } from './source-archive.js';
 import type { Stored } from '../../adapters/pgbackrest/contents.js';
 
@@ -30,6 +33,7 @@ export class FollowerData {
   readonly files: FollowerFiles;
   readonly tool: PgBackRest;
   readonly server: SeparateServer;
+  readonly pause: ReplayPause;
 
   private constructor(options: ServerOptions, record: FollowerRecord, folder: string) {
     this.options = options;
@@ -37,6 +41,7 @@ export class FollowerData {
     this.files = new FollowerFiles(options.stateDirectory);
     this.tool = new PgBackRest(options, this.files.folder);
     this.server = new SeparateServer(options, folder, this.files.folder);
+    this.pause = new ReplayPause(this.server, this.files);
   }
 
   static async of(given: ServerOptions, record: FollowerRecord): Promise<FollowerData> {
@@ -67,6 +72,42 @@ export class FollowerData {
   /** True once a takeover has ended the replay. There is no way back from that. */
   async isPromoted(signal: AbortSignal): Promise<boolean> {
     return (await this.control(signal)).timeline > timelineOf(await this.requireReleased());
+  }
+
+  /** How far the replay has got. The data may already depend on more WAL than the service has seen replayed. */
+  async position(signal: AbortSignal): Promise<bigint> {
+    const { redo, recovered } = await this.control(signal);
+    const seen = (await this.files.pause()) ?? (await this.files.reportedPosition());
+    return [redo, recovered.position].reduce((a, b) => (a > b ? a : b), seen);
+  }
+
+  /** Whether the segment of this position has more than the first part of a record after it. */
+  async hasWalAfter(position: bigint, archive: SourceArchive, signal: AbortSignal): Promise<boolean> {
+    if (position % archive.size === 0n) return false;
+    const name = archive.segmentAt(position);
+    const file = { name, path: join(this.server.data, WAL, name), segmentSize: Number(archive.size) };
+    const { end, why } = await readWal(file, position, {
+      signal,
+      until: position + 1n,
+      written: archive.endOf(name),
+    });
+    return end > position || why !== 'cut';
+  }
+
+  /** Lets the fetched WAL end at a pause. The rest comes from the archive again. PostgreSQL must be stopped. */
+  async endWalAtPause(signal: AbortSignal): Promise<void> {
+    if ((await this.files.pause()) === undefined) return;
+    const { data } = this.server;
+    const { segmentSize, isIncomplete } = await this.control(signal);
+    // A backup is of no use without its WAL.
+    if (isIncomplete || (await exists(join(data, 'backup_label')))) return this.files.savePause(undefined);
+    const position = await this.position(signal);
+    await this.files.savePause(position);
+    for (const name of (await namesIn(join(data, WAL))).filter((one) => SEGMENT_NAME.test(one))) {
+      const [path, kept] = [join(data, WAL, name), Number(position - beginOf(name, segmentSize))];
+      if (kept <= 0) await removeFile(path);
+      else if (kept < segmentSize) for (const size of [kept, segmentSize]) await truncate(path, size);
+    }
   }
 
   async drop(_permit: FollowerPermit): Promise<void> {
@@ -111,6 +152,9 @@ export class FollowerData {
     await killRestored(this.server.data);
     await makeFolder(this.files.folder);
     await this.files.saveReleased(undefined);
+    // The log could tell of a pause too.
+    await removeFile(this.server.logFile);
+    await this.files.savePause(undefined);
     await this.files.saveReport({ problems: ['the copy of the backup is not complete yet'] });
   }
 
@@ -125,6 +169,7 @@ export class FollowerData {
   ): Promise<readonly string[]> {
     const { data } = this.server;
     await killRestored(data);
+    this.pause.forgetPostmaster();
     await endFetching(data, signal);
     for (const name of ['standby.signal', 'recovery.signal', 'postgresql.auto.conf'])
       await removeFile(join(data, name));
@@ -158,15 +203,23 @@ export class FollowerData {
    * A restore_command for which the WAL ends with the released segment. If a segment cannot be fetched, PostgreSQL asks
    * for it on older timelines too. At a fork, that would be WAL which the source has left out.
    */
-  async restoreCommand(tool: PgBackRest): Promise<string> {
-    const file = shellWord(this.files.releasedFile).replaceAll('%', '%%');
+  async restoreCommand(tool: PgBackRest, heedsPause: boolean): Promise<string> {
+    const word = (path: string): string => shellWord(path).replaceAll('%', '%%');
+    const isPaused = heedsPause ? `[ -e ${word(this.files.pauseFile)} ]` : 'false';
     const isLater = '[ "${wanted#????????}" \\> "${last#????????}" ]';
     const guard = [
-      `wanted=%f; read -r last forks <${file}`,
+      `wanted=%f; read -r last forks <${word(this.files.releasedFile)}`,
       `case $forks in *%f*) exit 1 ;; esac`,
-      `case %f in *.history) ;; *) ${isLater} && exit 1 ;; esac`,
+      `case %f in *.history) ;; *) ${isPaused} || ${isLater} && exit 1 ;; esac`,
     ];
-    return [...guard, await fetchCommand(tool, this.server.data, undefined)].join('; ');
+    const command = [...guard, await fetchCommand(tool, this.server.data, undefined), ''].join('\n');
+    // Up to version 15, PostgreSQL cuts a command off after 1,023 bytes.
+    const script = join(this.files.folder, 'fetch-wal');
+    await replaceDurably(
+      script,
+      command.replaceAll(/%[fp%]/g, (mark) => ({ '%f': '$1', '%p': '$2' })[mark] ?? '%'),
+    );
+    return `sh ${word(script)} %f "%p"`;
   }
 }
 

@@ -1,6 +1,7 @@
 import { basename, join } from 'node:path';
 import { z } from 'zod';
 import { makeFolder, removeDurably, replaceDurably } from '../../adapters/postgres/files.js';
+import { formatPosition, parsePosition } from '../../domain/replication/wal-position.js';
 import { removeTree } from '../../util/files/folders.js';
 import type { FollowerFile } from '../../util/files/state-damage.js';
 import { statePath } from '../../util/files/state-paths.js';
@@ -27,11 +28,19 @@ const followerReport = z.object({
   lastCommitAt: z.string().optional(),
   /** How long the oldest WAL that is not replayed has been in the archive. */
   behind: z.number().optional(),
+  /** The bytes of WAL that the source had written at its last heartbeat, and that the archive lacks. */
+  unarchived: z.number().optional(),
+  /** The end of complete segments that have not reached the archive since that time. */
+  awaited: z.object({ timeline: z.number(), position: z.string(), since: z.number() }).optional(),
   silence: z.object({ signs: z.string(), span: z.number() }).optional(),
   problems: z.array(z.string()),
 });
 
 export type FollowerReport = z.infer<typeof followerReport>;
+
+const pauseRecord = z
+  .object({ position: z.string() })
+  .transform(({ position }) => parsePosition(position) ?? 0n);
 
 const segments = asText(/^[\dA-F]{24}( [\dA-F]{24})*$/, 'names of WAL segments');
 
@@ -40,10 +49,12 @@ export class FollowerFiles {
   readonly folder: string;
   /** Names the last WAL segment that PostgreSQL may replay. It is missing until the copy of the backup is complete. */
   readonly releasedFile: string;
+  readonly pauseFile: string;
 
   constructor(stateDirectory: string) {
     this.folder = statePath(stateDirectory, 'follower');
     this.releasedFile = join(this.folder, 'released');
+    this.pauseFile = join(this.folder, 'pause.json');
   }
 
   /** Undefined on a host that is no follower. */
@@ -64,6 +75,22 @@ export class FollowerFiles {
     return segment === undefined
       ? removeDurably(this.releasedFile)
       : this.#write('released', `${[segment, ...forks].join(' ')}\n`);
+  }
+
+  /** Where the replay is paused, if it is. */
+  pause(): Promise<bigint | undefined> {
+    return this.#read('follower/pause.json', asJson(pauseRecord), 0n);
+  }
+
+  savePause(position: bigint | undefined): Promise<void> {
+    return position === undefined
+      ? removeDurably(this.pauseFile)
+      : this.#write('pause.json', JSON.stringify({ position: formatPosition(position) }));
+  }
+
+  /** Zero if it is unknown. */
+  async reportedPosition(): Promise<bigint> {
+    return parsePosition((await this.report())?.position ?? '') ?? 0n;
   }
 
   report(): Promise<FollowerReport | undefined> {

@@ -1,4 +1,4 @@
-import { signsIn } from '../../adapters/pgbackrest/heartbeats.js';
+import { heartbeatsIn, signsIn } from '../../adapters/pgbackrest/heartbeats.js';
 import { timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
@@ -13,8 +13,10 @@ import { SITE_RECORD } from '../backup/site-record.js';
 import type { RestoreRoute } from '../restore/route.js';
 import { delayedTime, type FollowerData } from './data.js';
 import type { FollowerReport } from './files.js';
+import { requireReady, type FutureHost } from './readiness.js';
 import { COPY_ANEW, routeOfSource, SourceArchive } from './source-archive.js';
 import { FollowerStandby } from './standby.js';
+import { unarchivedWal } from './unarchived.js';
 
 const INTERVAL: Milliseconds = 5_000;
 
@@ -24,6 +26,9 @@ const GAP_GRACE: Milliseconds = 30_000;
 /** Beyond the delay. */
 const MAX_LAG: Milliseconds = 5 * 60_000;
 const MAX_SILENCE: Milliseconds = 2 * 60_000;
+/** How long a complete segment may take to reach the archive. */
+const MAX_ARCHIVING: Milliseconds = 60_000;
+const MAX_UNKNOWN: Milliseconds = 60_000;
 
 type Observed = Omit<FollowerReport, 'at'>;
 
@@ -33,12 +38,16 @@ type Observed = Omit<FollowerReport, 'at'>;
  */
 export class FollowerService {
   readonly #data: FollowerData;
+  readonly #host: FutureHost | undefined;
   readonly #log: Log;
   readonly #standby: FollowerStandby;
   readonly #signs = new Unchanged();
   readonly #gap = new Unchanged();
+  readonly #positions = new Unchanged();
+  readonly #unknownLag = new Unchanged();
 
-  constructor(data: FollowerData, log: Log) {
+  constructor(data: FollowerData, host: FutureHost | undefined, log: Log) {
+    this.#host = host;
     this.#data = data;
     this.#log = log;
     this.#standby = new FollowerStandby(data);
@@ -53,21 +62,25 @@ export class FollowerService {
     );
     await this.#standby.stop(new AbortController().signal);
     const problems = ['the follower is stopped. Run: systemctl start pgcm-follow'];
-    await files.saveReport({ ...(await files.report()), behind: undefined, problems });
+    await files.saveReport({ ...(await files.report()), behind: undefined, unarchived: undefined, problems });
   }
 
   async #iterate(signal: AbortSignal): Promise<void> {
     const { files, server } = this.#data;
-    const { lastCommitAt, problems: before = [] } = (await files.report()) ?? {};
-    const seen: Observed = { lastCommitAt, problems: [] };
+    const { lastCommitAt, awaited, problems: before = [] } = (await files.report()) ?? {};
+    const seen: Observed = { lastCommitAt, awaited, problems: [] };
     const note = (error: unknown): void => {
       signal.throwIfAborted();
       seen.problems.push(describeError(error));
     };
-    // Each half goes on if the other fails. So the data stays readable while the repository is away.
+    // Each part goes on if another fails. So the data stays readable while the repository is away.
     await this.#watchStandby(seen, signal).catch(note);
     await this.#watchArchive(seen, signal).catch(note);
+    await this.#watchHost(signal).catch(note);
     if (seen.silence === undefined) this.#signs.forget();
+    if (seen.behind !== undefined || seen.problems.length > 0) this.#unknownLag.forget();
+    else if (this.#unknownLag.spanOf('') > MAX_UNKNOWN)
+      seen.problems.push(`it is unknown how far the replay is behind. See ${server.logFile}`);
     await files.saveReport(seen);
     await server.trimLog();
     const withoutNumbers = (text: string): string => text.replaceAll(/[\d.]+\w*/g, '');
@@ -84,10 +97,19 @@ export class FollowerService {
       );
     await this.#standby.keepRunning(signal);
     seen.problems.push(...this.#standby.warnings);
-    const { position, lastCommitAt = seen.lastCommitAt, isPaused } = await this.#standby.progress(signal);
+    await this.#data.pause.reconcile(signal);
+    if ((await this.#data.files.pause()) !== undefined)
+      seen.problems.push(
+        'the replay is paused. To go on, run there: SELECT pg_wal_replay_resume(). A takeover replays the rest, unless it has --to',
+      );
+    const { position, lastCommitAt = seen.lastCommitAt } = await this.#standby.progress(signal);
     Object.assign(seen, { position, lastCommitAt });
-    if (isPaused)
-      seen.problems.push('the replay is paused. To go on, run there: SELECT pg_wal_replay_resume()');
+    seen.problems.push(...(await this.#standby.lacksOfDatabases(signal)));
+  }
+
+  async #watchHost(signal: AbortSignal): Promise<void> {
+    if ((await this.#data.files.released()) !== undefined)
+      await requireReady(this.#data, this.#host, 'service', signal);
   }
 
   async #watchArchive(seen: Observed, signal: AbortSignal): Promise<void> {
@@ -104,24 +126,32 @@ export class FollowerService {
       );
 
     const released = await files.released();
-    if (released === undefined) return this.#copyAgain(route, { isComplete: false }, signal);
+    if (released === undefined) return this.#copyAgain(route, { isComplete: false }, seen, signal);
     if (await data.isPromoted(signal)) return;
     const archive = new SourceArchive(tool, route, (await data.control(signal)).segmentSize);
     const droppedBy = archive.whatDropped(released);
     if (droppedBy !== undefined) {
       const isArchived = (await archive.storedAt(released, signal)) !== undefined;
-      return this.#copyAgain(route, { isComplete: true, droppedBy, isArchived }, signal);
+      await data.pause.reconcile(signal);
+      const isPaused = (await files.pause()) !== undefined;
+      return this.#copyAgain(route, { isComplete: true, isPaused, droppedBy, isArchived }, seen, signal);
     }
     await this.#release(archive, released, signal);
     await this.#measureLag(archive, seen, signal);
+    await this.#measureLoss(archive, signs, seen, signal);
   }
 
   async #release(archive: SourceArchive, before: string, signal: AbortSignal): Promise<void> {
-    const segment = await archive.endOfRun(before, delayedTime(this.#data.record), signal);
+    const data = this.#data;
+    // A pause takes back what was released beyond it. So a longer delay holds for that WAL too.
+    const segment =
+      (await data.files.pause()) === undefined
+        ? await archive.endOfRun(before, delayedTime(data.record), signal)
+        : archive.segmentAt((await data.position(signal)) - 1n);
     if (segment === before) return;
     // A running standby would look for the new segments on its old timeline.
     if (timelineOf(segment) !== timelineOf(before)) await this.#standby.stop(signal);
-    await this.#data.files.saveReleased(segment, archive.forks);
+    await data.files.saveReleased(segment, archive.forks);
     await this.#standby.keepRunning(signal);
   }
 
@@ -142,7 +172,9 @@ export class FollowerService {
         );
       if (missing === next) return;
     }
-    const storedAt = await archive.storedAt(next, signal);
+    const isMidway = await this.#data.hasWalAfter(position, archive, signal);
+    const storedAt = await archive.storedAt(isMidway ? archive.segmentAt(position) : next, signal);
+    if (isMidway && storedAt === undefined) return;
     seen.behind = storedAt === undefined ? 0 : Math.max(1, Date.now() - storedAt.getTime());
     if (seen.behind > record.delay + MAX_LAG)
       seen.problems.push(
@@ -150,7 +182,42 @@ export class FollowerService {
       );
   }
 
-  async #copyAgain(route: RestoreRoute, evidence: FollowerEvidence, signal: AbortSignal): Promise<void> {
+  async #measureLoss(
+    archive: SourceArchive,
+    signs: string,
+    seen: Observed,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const beats = heartbeatsIn(signs);
+    const archived = {
+      system: this.#data.record.system,
+      timeline: archive.route.timeline,
+      position: await archive.end(signal),
+      segmentSize: Number(archive.size),
+    };
+    const told = beats.flatMap(({ written }) => written ?? []);
+    Object.assign(seen, unarchivedWal(told, archived, seen.awaited, Date.now()));
+    const waited = Date.now() - (seen.awaited?.since ?? Infinity);
+    if (waited > MAX_ARCHIVING)
+      seen.problems.push(
+        `the source has WAL that has not reached the archive for ${formatAge(waited)}. A takeover would lose its commits. On the source, run: pgcm status`,
+      );
+    // A source with release 0.4.0 never tells a position, and a silent one is reported as such.
+    if (beats.length === 0 || (seen.silence?.span ?? 0) > MAX_SILENCE) return this.#positions.forget();
+    const untold = this.#positions.spanOf(beats.flatMap(({ written, beat }) => (written ? beat : [])).join());
+    if (untold <= MAX_SILENCE) return;
+    seen.unarchived = undefined;
+    seen.problems.push(
+      `it is unknown what a takeover would lose, because no member of the source has told its WAL position for ${formatAge(untold)}. On the source, run: pgcm status`,
+    );
+  }
+
+  async #copyAgain(
+    route: RestoreRoute,
+    evidence: FollowerEvidence,
+    seen: Observed,
+    signal: AbortSignal,
+  ): Promise<void> {
     const permit = mayReplaceFollowerData(evidence);
     if (permit === undefined)
       throw new PgcmError(
@@ -159,6 +226,7 @@ export class FollowerService {
       );
     this.#log.warn(events.backupError, { error: permit.reason }, 'the follower restores a backup again');
     await this.#standby.stop(signal);
+    seen.position = seen.lastCommitAt = undefined;
     await this.#data.copy(permit, route, () => undefined, signal);
   }
 }

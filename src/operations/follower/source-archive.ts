@@ -29,33 +29,45 @@ export async function routeOfSource(
 /** The archived WAL on the source's present line of history, at one moment. */
 export class SourceArchive {
   readonly route: RestoreRoute;
+  /** Of one segment. */
+  readonly size: bigint;
   readonly #tool: Pick<PgBackRest, 'list'>;
-  readonly #size: bigint;
   readonly #folders = new Map<string, ReadonlyMap<string, Date>>();
+  #end: bigint | undefined;
 
   constructor(tool: Pick<PgBackRest, 'list'>, route: RestoreRoute, segmentSize: number) {
     this.route = route;
     this.#tool = tool;
-    this.#size = BigInt(segmentSize);
+    this.size = BigInt(segmentSize);
   }
 
   /** For each earlier timeline, the segment in which the source has left it. */
   get forks(): readonly string[] {
-    return this.route.switches.map(({ timeline, position }) => walFileName(timeline, position, this.#size));
+    return this.route.switches.map(({ timeline, position }) => walFileName(timeline, position, this.size));
   }
 
   segmentAt(position: bigint): string {
     const { switches, timeline } = this.route;
-    return walFileName(timelineOfSegment(switches, timeline, position, this.#size), position, this.#size);
+    return walFileName(timelineOfSegment(switches, timeline, position, this.size), position, this.size);
   }
 
   /** The first segment that a replay at this position has not begun. */
   segmentAhead(position: bigint): string {
-    return this.segmentAt(position + this.#size - 1n);
+    return this.segmentAt(position + this.size - 1n);
   }
 
   segmentAfter(segment: string): string {
-    return this.segmentAt(this.#beginOf(segment) + this.#size);
+    return this.segmentAt(this.endOf(segment));
+  }
+
+  endOf(segment: string): bigint {
+    return this.#beginOf(segment) + this.size;
+  }
+
+  /** The end of the last segment, whatever gaps come before it. */
+  async end(signal: AbortSignal): Promise<bigint> {
+    this.#end ??= (await lastSegment(this.#tool, this.route, this.size, 0n, signal)) + this.size;
+    return this.#end;
   }
 
   /** Undefined if the archive lacks it. */
@@ -82,7 +94,7 @@ export class SourceArchive {
   /** Whether this segment is missing, although the source has got beyond it. */
   async isGap(segment: string, signal: AbortSignal): Promise<boolean> {
     if ((await this.storedAt(segment, signal)) !== undefined) return false;
-    return (await lastSegment(this.#tool, this.route, this.#size, 0n, signal)) >= this.#beginOf(segment);
+    return (await this.end(signal)) > this.#beginOf(segment);
   }
 
   /** What has taken this segment out of the source's history, if anything has. Only a restore skips many timelines. */
@@ -95,6 +107,6 @@ export class SourceArchive {
   }
 
   #beginOf(segment: string): bigint {
-    return beginOf(segment, Number(this.#size));
+    return beginOf(segment, Number(this.size));
   }
 }

@@ -1,4 +1,5 @@
-import { textOf } from '../../adapters/postgres/client/connection.js';
+import { textOf, withConnection } from '../../adapters/postgres/client/connection.js';
+import { DatabaseTrials, listDatabases } from '../../adapters/postgres/rehearsal/databases.js';
 import { timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -12,15 +13,18 @@ import type { FollowerData } from './data.js';
 
 /** A server that needs longer to accept connections goes on. The next report says so. */
 const USUAL_START: Milliseconds = 10_000;
+const TRIALS_LIMIT: Milliseconds = 30_000;
 
-const PROGRESS = `SELECT pg_last_wal_replay_lsn()::text AS position, pg_is_wal_replay_paused() AS is_paused,
+const PROGRESS = `SELECT pg_last_wal_replay_lsn()::text AS position,
   1000 * extract(epoch FROM pg_last_xact_replay_timestamp())::float8 AS committed`;
+
+const FOLDERS = `SELECT (SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR') AS folder,
+  (SELECT setting FROM pg_config WHERE name = 'SHAREDIR') AS shared`;
 
 export interface ReplayProgress {
   readonly position: string;
   /** Undefined until this postmaster has replayed a commit. */
   readonly lastCommitAt: string | undefined;
-  readonly isPaused: boolean;
 }
 
 /** A follower's PostgreSQL: a hot standby that replays the released WAL. */
@@ -28,6 +32,7 @@ export class FollowerStandby {
   /** About the libraries that it could not load. */
   warnings: readonly string[] = [];
   readonly #data: FollowerData;
+  readonly #databases: DatabaseTrials;
   /** A hot standby needs at least the source's limits. They never fall, because a restart replays older WAL again. */
   readonly #limits = new Map<string, number>();
   readonly #redirects = new Map<string, string>();
@@ -36,6 +41,7 @@ export class FollowerStandby {
 
   constructor(data: FollowerData) {
     this.#data = data;
+    this.#databases = new DatabaseTrials({ member: data.options.member, local: data.server.local });
   }
 
   /** Starts PostgreSQL if it has ended, or needs other settings. */
@@ -61,6 +67,7 @@ export class FollowerStandby {
     const data = this.#data;
     const { server } = data;
     const places = await data.prepareStart('standby.signal', signal);
+    await data.endWalAtPause(signal);
     const sandbox = { writable: [...places, ...this.#redirects.values()], redirects: this.#redirects };
     const needed = await data.neededSettings(signal);
     const settings = {
@@ -71,7 +78,7 @@ export class FollowerStandby {
       // Whoever dumps a dropped table must not be cancelled when the replay gets to the drop.
       max_standby_archive_delay: data.record.delay > 0 ? '-1' : '30s',
       // The service reports a repository that fails. PostgreSQL only tries again, and stays readable.
-      restore_command: `(${await data.restoreCommand(data.tool)}) || exit 1`,
+      restore_command: `${await data.restoreCommand(data.tool, true)} || exit 1`,
       wal_retrieve_retry_interval: '2s',
       recovery_target_timeline: String(timeline),
     };
@@ -100,11 +107,32 @@ export class FollowerStandby {
     return {
       position: textOf(row['position']),
       lastCommitAt: typeof committed === 'number' ? new Date(committed).toISOString() : undefined,
-      isPaused: row['is_paused'] === true,
     };
   }
 
+  /** The replay needs no extension, locale or dictionary, but the clients will. Each call tries some databases. */
+  async lacksOfDatabases(signal: AbortSignal): Promise<readonly string[]> {
+    const { server, options } = this.#data;
+    return withConnection(server.local, TRIALS_LIMIT, signal, async (session, on) => {
+      const [{ folder, shared } = {}] = await session.query(FOLDERS);
+      // The source's dynamic_library_path is unknown here. With a relative one, only libraries with a path count.
+      const folders = { folder: textOf(folder), shared: textOf(shared), path: '.' };
+      await this.#databases.run(await listDatabases(session), 'some', folders, on);
+      return this.#databases
+        .resultsFor(await listDatabases(session))
+        .failures.map(
+          ({ about, why }) =>
+            `after a takeover, queries in the database ${about} would fail: ${why}. Install that on ${options.member}`,
+        );
+    });
+  }
+
   async stop(signal: AbortSignal): Promise<void> {
-    if (this.#data.server.runs) await this.#data.server.shutDown(signal);
+    const { server, pause } = this.#data;
+    try {
+      await pause.reconcile(signal);
+    } finally {
+      if (server.runs) await server.shutDown(signal);
+    }
   }
 }

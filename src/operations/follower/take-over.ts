@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { requireSilence } from '../../adapters/pgbackrest/heartbeats.js';
 import { PgBackRest, despiteOutages } from '../../adapters/pgbackrest/pgbackrest.js';
-import { exchangeData, finishExchange, requireExchangeable } from '../../adapters/postgres/disk/exchange.js';
+import { exchangeData, finishExchange } from '../../adapters/postgres/disk/exchange.js';
 import { exists, isEmpty, namesIn, WAL } from '../../adapters/postgres/disk/layout.js';
 import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
 import { replaceDurably } from '../../adapters/postgres/files.js';
@@ -11,7 +11,7 @@ import { makeStandby, writeSettings } from '../../adapters/postgres/settings/set
 import { historyName } from '../../adapters/postgres/wal/timeline-history.js';
 import { SEGMENT_NAME, timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
-import { formatPosition, parsePosition } from '../../domain/replication/wal-position.js';
+import { formatPosition } from '../../domain/replication/wal-position.js';
 import { removeFile } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { usableMemory } from '../../util/memory.js';
@@ -25,17 +25,24 @@ import { configureMember, prepareRoles, siteIn, type BackupSource } from '../res
 import { withLoadableLibraries } from '../restore/libraries.js';
 import { disableSubscriptions } from '../restore/logical.js';
 import { TIMELINES_AHEAD } from '../restore/member-data.js';
-import { endOfReplay, steerTimeline } from '../restore/recover.js';
+import { endOfReplay, steerTimeline, targetSettings } from '../restore/recover.js';
 import { replay } from '../restore/replay.js';
-import type { RestoreRoute } from '../restore/route.js';
 import { killRestored } from '../restore/separate-server.js';
 import { FollowerData } from './data.js';
+import { requireReady, type FutureHost } from './readiness.js';
+import { commitTimeText, describeStop, eventsBackwards, findStop, type StopPoint } from './stop-point.js';
 import { COPY_ANEW, routeOfSource, SourceArchive } from './source-archive.js';
-import { AS_REPLAYED } from '../../domain/backup/restore-target.js';
+import { AS_REPLAYED, describeTarget } from '../../domain/backup/restore-target.js';
 import { UNDECRYPTABLE } from '../../adapters/pgbackrest/reasons.js';
 import { hasEndedEarly } from '../restore/last-segment.js';
 
 const TAKE_AS_IT_IS = `To take over with what this host has, add: --to ${AS_REPLAYED}`;
+
+const lacksWal = (why: string): PgcmError =>
+  new PgcmError(
+    'refused',
+    `${why}. ${TAKE_AS_IT_IS}. To begin again with the newest backup, first run: ${COPY_ANEW}`,
+  );
 
 export interface TakeoverSource extends BackupSource {
   readonly isAsReplayed: boolean;
@@ -46,6 +53,9 @@ interface TakeoverPlan {
   readonly last: string | undefined;
   /** The highest timeline in the archive. Undefined if the repository does not answer. */
   readonly highest: number | undefined;
+  readonly archiveEnd?: bigint | undefined;
+  /** Only for a takeover at a time. */
+  readonly stop?: StopPoint;
 }
 
 /** Makes a follower's data that of a new cluster's first member. It can be repeated after an interruption. */
@@ -67,9 +77,9 @@ export class FollowerTakeover {
     if (data === undefined) return undefined;
     const refusal = (why: string): PgcmError =>
       new PgcmError('refused', `${options.member} is a follower, ${why}`);
-    if (source.isClone === true || source.target.kind !== 'end')
+    if (source.isClone === true || !['end', 'time'].includes(source.target.kind))
       throw refusal(
-        `which takes over with all WAL, or with --to ${AS_REPLAYED}. For a clone or another time, use another host`,
+        `which takes over with all WAL, with --to TIME, or with --to ${AS_REPLAYED}. For a clone or another target, use another host`,
       );
     if (data.record.dataDirectory !== options.dataDirectory)
       throw refusal(
@@ -84,15 +94,16 @@ export class FollowerTakeover {
   }
 
   /** Finds all that would refuse the takeover. The follower may run meanwhile. */
-  async check(signal: AbortSignal): Promise<void> {
-    if (!(await this.#isInPlace())) await this.#plan(signal).finally(() => this.#tool.forgetKeys());
+  async check(host: FutureHost | undefined, signal: AbortSignal): Promise<void> {
+    if (!(await this.#isInPlace())) await this.#plan(host, signal).finally(() => this.#tool.forgetKeys());
   }
 
   /** The follower's service must be stopped. */
   async run(signal: AbortSignal): Promise<void> {
     const { options, files, server } = this.#data;
     if (!(await this.#isInPlace())) {
-      await this.#prepareData(await this.#plan(signal), signal);
+      await this.#data.pause.reconcile(signal);
+      await this.#prepareData(await this.#plan(undefined, signal), signal);
       await exchangeData(options, { aside: await sideFolder(options, 'old'), next: server.data });
     }
     await removeFile(join(options.dataDirectory, SAVED_SETTINGS));
@@ -102,19 +113,13 @@ export class FollowerTakeover {
   async #isInPlace(): Promise<boolean> {
     const { options, server } = this.#data;
     await finishExchange(options);
-    if (await isEmpty(options.dataDirectory)) return false;
-    if (!(await exists(join(server.data, 'PG_VERSION')))) return true;
-    throw new PgcmError(
-      'refused',
-      `${options.dataDirectory} on ${options.member} is not empty. Move its content away`,
-    );
+    return !(await isEmpty(options.dataDirectory)) && !(await exists(join(server.data, 'PG_VERSION')));
   }
 
-  async #plan(signal: AbortSignal): Promise<TakeoverPlan> {
+  async #plan(host: FutureHost | undefined, signal: AbortSignal): Promise<TakeoverPlan> {
     const data = this.#data;
-    const { repository, policy, isForced, isAsReplayed, onProgress } = this.#source;
+    const { repository, policy, isForced, isAsReplayed, target, onProgress } = this.#source;
     const isPromoted = await data.isPromoted(signal);
-    await requireExchangeable(data.options, data.server.data);
     await this.#tool.configure(repository, policy);
     const route = await routeOfSource(this.#tool, data.record.system, signal).catch((error: unknown) => {
       signal.throwIfAborted();
@@ -125,6 +130,9 @@ export class FollowerTakeover {
         `${describeError(error)}. If the source is lost with its repository, add: --to ${AS_REPLAYED} --force`,
       );
     });
+    if (route !== undefined)
+      await data.files.saveSite(await this.#tool.readText(SITE_RECORD, signal).catch(() => undefined));
+    await requireReady(data, host, 'takeover', signal);
     if (route === undefined) return { last: undefined, highest: undefined };
     if (!isForced) {
       onProgress('watching the repository, in case the source lives', 0);
@@ -132,42 +140,73 @@ export class FollowerTakeover {
         seen: (await data.files.report())?.silence,
       });
     }
-    await data.files.saveSite(await this.#tool.readText(SITE_RECORD, signal).catch(() => undefined));
+    const { highest } = route;
+    const archive = new SourceArchive(this.#tool, route, (await data.control(signal)).segmentSize);
+    if (isAsReplayed)
+      return { last: undefined, highest, archiveEnd: await archive.end(signal).catch(() => undefined) };
+    const last = isPromoted ? await data.requireReleased() : await this.#lastSegment(archive, signal);
+    const stop =
+      target.kind === 'time'
+        ? await this.#stopAt(target.time.getTime() * 1_000 + (target.micros ?? 0), archive, last, signal)
+        : undefined;
+    // A promotion cannot be undone, so this makes sure first that the wanted WAL is there.
+    const next = archive.segmentAfter(last);
+    if (!isPromoted && stop?.leftOut === undefined && (await archive.isGap(next, signal)))
+      throw lacksWal(
+        `the archive has a gap at ${next}. To replay all before it, run this command with --follow --delay 0, and wait until its position stands still`,
+      );
     return {
-      last: isAsReplayed || isPromoted ? undefined : await this.#lastSegment(route, signal),
-      highest: route.highest,
+      last: isPromoted ? undefined : last,
+      highest,
+      ...(stop && { stop, archiveEnd: await archive.end(signal) }),
     };
   }
 
-  /** A promotion cannot be undone, so this makes sure first that the rest of the WAL is there. */
-  async #lastSegment(route: RestoreRoute, signal: AbortSignal): Promise<string> {
-    const { segmentSize, redo } = await this.#data.control(signal);
-    const archive = new SourceArchive(this.#tool, route, segmentSize);
+  /** The last segment that the replay can get to. */
+  async #lastSegment(archive: SourceArchive, signal: AbortSignal): Promise<string> {
+    const droppedBy = archive.whatDropped(await this.#data.requireReleased());
+    if (droppedBy !== undefined)
+      throw lacksWal(`after a ${droppedBy} of the source, this follower cannot replay its WAL`);
+    return archive.endOfRun(archive.segmentAt((await this.#data.position(signal)) - 1n), Infinity, signal);
+  }
+
+  /** @param time in microseconds */
+  async #stopAt(time: number, archive: SourceArchive, last: string, signal: AbortSignal): Promise<StopPoint> {
+    const data = this.#data;
+    const { target, onProgress } = this.#source;
+    onProgress('looking for that time in the WAL', 0);
+    const segments = eventsBackwards(
+      { tool: this.#tool, server: data.server, archive },
+      archive.endOf(last),
+      signal,
+    );
+    if (await data.isPromoted(signal)) return findStop(segments, time, 0n);
+    const position = await data.position(signal);
+    const stop = await findStop(segments, time, position);
     const refusal = (why: string): PgcmError =>
       new PgcmError(
         'refused',
-        `${why}. ${TAKE_AS_IT_IS}. To begin again with the newest backup, first run: ${COPY_ANEW}`,
+        `${data.options.member} cannot take over at ${describeTarget(target)}, because ${why}. Choose a later time, or --to ${AS_REPLAYED}. For this time, run the command on a host that is no follower`,
       );
-    const released = await this.#data.requireReleased();
-    const droppedBy = archive.whatDropped(released);
-    if (droppedBy !== undefined)
-      throw refusal(`after a ${droppedBy} of the source, this follower cannot replay its WAL`);
-    const position = parsePosition((await this.#data.files.report())?.position ?? '') ?? redo;
-    const last = await archive.endOfRun(archive.segmentAt(position - 1n), Infinity, signal);
-    const next = archive.segmentAfter(last);
-    if (await archive.isGap(next, signal))
-      throw refusal(
-        `the archive has a gap at ${next}. To replay all before it, run this command with --follow --delay 0, and wait until its position stands still`,
-      );
-    return last;
+    const first = stop.leftOut?.first;
+    if (first !== undefined && first.position < position)
+      throw refusal(`it has passed that time, and has a commit from ${commitTimeText(first.time)}`);
+    if (stop.lastKept !== undefined) return stop;
+    // The follower's last commit is older than the archive. So it is older than the first backup there too.
+    const known =
+      (await data.files.report())?.lastCommitAt ?? (await this.#tool.inventory(signal)).backups[0]?.endedAt;
+    if (Date.parse(known ?? '') * 1_000 <= time) return stop;
+    throw refusal(`it has passed that time, and its data is from ${known ?? 'a later backup'}`);
   }
 
   async #prepareData(plan: TakeoverPlan, signal: AbortSignal): Promise<void> {
     const { options, files, server } = this.#data;
     const { settings, warnings } = await this.#promote(plan, signal);
-    await this.#requireAllReplayed(signal);
+    const reached = await endOfReplay(server, signal);
+    await this.#requireReached(plan, reached, signal);
     const notes = [
       await this.#describeLastCommit(),
+      ...describeLeftOut(plan, reached),
       ...warnings,
       ...(await closedDatabases(server, signal)),
       ...(await disableSubscriptions(server, signal)),
@@ -198,13 +237,17 @@ export class FollowerTakeover {
   }
 
   /** Replays the rest, and leaves the server running on a new timeline. */
-  async #promote({ last, highest = 0 }: TakeoverPlan, signal: AbortSignal): Promise<NeededSettings> {
+  async #promote({ last, stop, highest = 0 }: TakeoverPlan, signal: AbortSignal): Promise<NeededSettings> {
     const data = this.#data;
     const { server } = data;
     this.#source.onProgress('replaying the rest of the WAL', 0);
     await killRestored(server.data);
     const isPromoted = await data.isPromoted(signal);
     const places = await data.prepareStart(isPromoted ? undefined : 'recovery.signal', signal);
+    if (!isPromoted && last === undefined) await data.endWalAtPause(signal);
+    const before = isPromoted ? undefined : stop?.before;
+    // If this command fails, the service starts again. It must not replay what is to be left out.
+    if (before !== undefined) await data.files.savePause(await data.position(signal));
     if (last !== undefined) await data.files.saveReleased(last);
     const released = timelineOf(await data.requireReleased());
     const timeline = last === undefined ? await this.#lastLocalTimeline(released) : released;
@@ -213,8 +256,9 @@ export class FollowerTakeover {
     const settings = {
       ...replayBuffers(Infinity, await usableMemory()),
       ...needed.settings,
-      restore_command: last === undefined ? 'false' : await data.restoreCommand(this.#tool),
+      restore_command: last === undefined ? 'false' : await data.restoreCommand(this.#tool, false),
       recovery_target_timeline: String(timeline),
+      ...targetSettings({ kind: 'end' }, before),
       archive_mode: 'on',
     };
     const { isReady, libraries, warnings } = await withLoadableLibraries(
@@ -256,17 +300,34 @@ export class FollowerTakeover {
     await steerTimeline(data, { timeline, history: (await ifExists(readFile(file, 'utf8'))) ?? '' }, next);
   }
 
-  async #requireAllReplayed(signal: AbortSignal): Promise<void> {
-    const data = this.#data;
-    const reached = await endOfReplay(data.server, signal);
-    const released = await data.requireReleased();
-    const end = { segment: released, segmentSize: (await data.control(signal)).segmentSize, reached };
-    if (this.#source.isAsReplayed || !(await hasEndedEarly(this.#tool, data.server, end, signal))) return;
-    await data.server.shutDown(signal);
+  async #requireReached({ stop }: TakeoverPlan, reached: bigint, signal: AbortSignal): Promise<void> {
+    const { server } = this.#data;
+    const why = this.#source.isAsReplayed ? undefined : await this.#whyWrongEnd(stop, reached, signal);
+    if (why === undefined) return;
+    await server.shutDown(signal);
     throw new PgcmError(
       'refused',
-      `the replay has ended at ${formatPosition(reached)}, but the archive goes on to the end of ${released}. See ${data.server.logFile}. ${TAKE_AS_IT_IS}`,
+      `the replay has ended at ${formatPosition(reached)}, but ${why}. See ${server.logFile}. ${TAKE_AS_IT_IS}`,
     );
+  }
+
+  /** WAL may be damaged, or an interrupted attempt may have had another target. */
+  async #whyWrongEnd(
+    stop: StopPoint | undefined,
+    reached: bigint,
+    signal: AbortSignal,
+  ): Promise<string | undefined> {
+    const data = this.#data;
+    if (stop?.before !== undefined) {
+      const hasSameCommits =
+        (stop.lastKept?.position ?? 0n) < reached && reached <= (stop.leftOut?.first.position ?? reached);
+      return hasSameCommits ? undefined : `that time is at ${formatPosition(stop.before)}`;
+    }
+    const released = await data.requireReleased();
+    const end = { segment: released, segmentSize: (await data.control(signal)).segmentSize, reached };
+    return (await hasEndedEarly(this.#tool, data.server, end, signal))
+      ? `the archive goes on to the end of ${released}`
+      : undefined;
   }
 
   /** The log names it only if this start has replayed a commit. */
@@ -277,7 +338,7 @@ export class FollowerTakeover {
     const lastCommitAt = logged === undefined ? report?.lastCommitAt : new Date(logged).toISOString();
     await files.saveReport({ problems: [], ...report, lastCommitAt });
     return lastCommitAt === undefined
-      ? 'The archive has no commit after the backup'
+      ? 'No commit was replayed after the backup'
       : `The last commit is from ${lastCommitAt}. Any later commit of the source is missing`;
   }
 
@@ -298,4 +359,12 @@ export class FollowerTakeover {
       return describeError(error);
     }
   }
+}
+
+function describeLeftOut({ stop, archiveEnd = 0n }: TakeoverPlan, reached: bigint): readonly string[] {
+  const range = `from ${formatPosition(reached)} to ${formatPosition(archiveEnd)}`;
+  return [
+    ...(stop === undefined ? [] : [describeStop(stop)]),
+    ...(reached < archiveEnd ? [`The archived WAL ${range} is left out, with any commits in it`] : []),
+  ];
 }

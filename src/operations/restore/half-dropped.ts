@@ -19,7 +19,8 @@ const HALF_DROPPED = `
   SELECT FROM pg_tablespace WHERE oid >= 16384 AND pg_stat_file('pg_tblspc/' || oid, true) IS NULL`;
 
 /** In pg_waldump's output. DROP DATABASE begins by marking its row in a shared catalog as invalid. */
-const DESTROYS = /^rmgr: (Database|Tablespace) .* desc: DROP |^rmgr: Heap .* desc: INPLACE .* rel 1664\/0\//;
+export const DESTROYS =
+  /^rmgr: (Database|Tablespace) .* desc: DROP |^rmgr: Heap .* desc: INPLACE .* rel 1664\/0\//;
 const COMMITS = /^rmgr: Transaction .* desc: (COMMIT|PREPARE)/;
 
 export interface Replayed {

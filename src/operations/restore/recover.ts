@@ -253,7 +253,7 @@ export async function steerTimeline(
   await reserveTimelines(data, next);
 }
 
-function targetSettings(target: Target, before: bigint | undefined): Settings {
+export function targetSettings(target: Target, before: bigint | undefined): Settings {
   const promote = { recovery_target_action: 'promote' };
   if (before !== undefined)
     return { ...promote, recovery_target_lsn: formatPosition(before), recovery_target_inclusive: 'off' };

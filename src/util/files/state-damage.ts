@@ -11,7 +11,7 @@ export type DamageMeaning =
   /** A folder, a file that may have any content, or one that pgcm writes anew for another program. */
   | 'not parsed';
 
-export type FollowerFile = 'record.json' | 'released' | 'report.json' | 'site.json';
+export type FollowerFile = 'record.json' | 'released' | 'pause.json' | 'report.json' | 'site.json';
 
 export const damageMeanings = {
   format: { error: 'If no newer pgcm has run on this host, run: rm FILE' },
@@ -45,6 +45,7 @@ export const damageMeanings = {
   'follower/record.json': { error: 'If a newer pgcm has written it, upgrade pgcm. Otherwise run: pgcm leave' },
   // Without this file, the data counts as an incomplete copy, and is overwritten.
   'follower/released': { error: "To keep the follower's data, write into it the name of the last WAL segment that the follower has replayed. To replace the data with a backup, run: rm FILE" },
+  'follower/pause.json': { assumed: 'The replay is paused as early as the data allows.' },
   'follower/report.json': { absent: 'The follower writes it in every round.' },
   'follower/site.json': { assumed: "The source's access rules are unknown, until the repository gives them again." },
   host: 'not parsed',

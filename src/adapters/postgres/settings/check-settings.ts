@@ -107,7 +107,7 @@ async function imitate(data: string, folder: string): Promise<void> {
 }
 
 /** PostgreSQL's own words, without the times and process IDs of its log, so that members can agree on them. */
-function complaintIn(log: string, candidate: string, main: string): string {
+export function complaintIn(log: string, candidate: string, main: string): string {
   const lines = log
     .split('\n')
     .filter(

@@ -25,6 +25,10 @@ describe('the backups of one server without daemons', () => {
   let server: PostgresServer;
   let tool: PgBackRest;
   let backups: LocalBackups;
+  /** A segment from before the first backup. */
+  let earliest: string;
+  const hasEarliest = () =>
+    readdirSync(path, { recursive: true }).some((one) => one.includes(`/${earliest}-`));
 
   async function ask(text: string): Promise<string> {
     const client = await server.connect();
@@ -63,6 +67,8 @@ describe('the backups of one server without daemons', () => {
     await tool.configure({ id: 'r', options: { path }, authority: '' }, policy);
     await tool.createStanza(signal);
     await ask('CREATE TABLE goods AS SELECT 1 AS id');
+    earliest = await ask('SELECT pg_walfile_name(pg_switch_wal())');
+    await backups.flush(signal);
     for (const isFull of [true, true, false]) await backUp(isFull);
     writeFileSync(
       join(server.data, await ask(`SELECT pg_relation_filepath('goods')`)),
@@ -79,6 +85,16 @@ describe('the backups of one server without daemons', () => {
     await assert.rejects(verify(), /pg_amcheck on pg01 rejects the data/);
   });
 
+  it('the WAL from before the first backup stays while no backup expires', async () => {
+    const { allBackups } = await tool.inventory(signal);
+    const spec = { ...EMPTY_SPEC, backup: { ...policy, keep: '3' } };
+    const evidence = { allBackups, ranges: [], newest: labels[2], firstBackupAt: allBackups[0]?.endedAt };
+    await backups.expire(mayExpire({ spec }, evidence) ?? assert.fail(), signal);
+    assert.equal(hasEarliest(), true);
+    const afterInterruption = mayExpire({ spec }, { ...evidence, firstBackupAt: new Date(0).toISOString() });
+    assert.equal(afterInterruption?.scope.includesWal, true);
+  });
+
   it('an expiry deletes only what its permit names, and an older backup then still passes', async () => {
     const { allBackups } = await tool.inventory(signal);
     const permit =
@@ -86,6 +102,7 @@ describe('the backups of one server without daemons', () => {
       assert.fail();
     await assert.rejects(tool.removeBackup(permit, labels[1] ?? '', signal), /has not expired/);
     await backups.expire(permit, signal);
+    assert.equal(hasEarliest(), false);
     await tool.removeBackup(permit, labels[0] ?? '', signal);
     assert.deepEqual(
       (await tool.inventory(signal)).allBackups.map(({ label }) => label),

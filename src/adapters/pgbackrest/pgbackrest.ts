@@ -224,9 +224,10 @@ export class PgBackRest {
     await this.#runLong('make a backup', args, '', onPercent, signal, { TZ: zone });
   }
 
-  /** Deletes all that is older than the kept backups. */
+  /** Deletes what the permit names, and what an interrupted backup or expiry has left. */
   async expire({ scope }: ExpiryPermit, signal: AbortSignal): Promise<void> {
-    const kept = scope.kept.filter(({ isFull }) => isFull).length;
+    // pgBackRest deletes no WAL while it has fewer full backups than it should keep.
+    const kept = scope.kept.filter(({ isFull }) => isFull).length + (scope.includesWal ? 0 : 1);
     const args = [STANZA, 'expire', '--repo1-retention-full-type=count', `--repo1-retention-full=${kept}`];
     await this.#run('delete old backups', args, { signal, timeout: WHILE_ADVANCING });
   }

@@ -141,7 +141,7 @@ export class Term {
         endOfHold(known) !== undefined && surplusOf(policy, allBackups, coverage.newest, spared).length > 0;
       const { heldSince = new Date().toISOString() } = this.#state;
       this.#update({ spared, heldSince: isHeld ? heldSince : undefined });
-      return { ...coverage, allBackups };
+      return { ...coverage, allBackups, firstBackupAt };
     } catch (error) {
       signal.throwIfAborted();
       this.#update({ problem: describeError(error) });

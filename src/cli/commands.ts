@@ -17,6 +17,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       'If the command is interrupted, run it again: it resumes where it stopped. On a host that is fully set up, it changes nothing.',
       'With --existing, it first lists every change. Add --dry-run to see only that list.',
       'With --from-backup KIT, it replaces a lost cluster. Add --clone for a copy for staging, or --follow for a warm standby.',
+      'On a host of a clone, --clone --discard-data replaces its data with newer data from the backups.',
     ],
     statuses: usual,
   },

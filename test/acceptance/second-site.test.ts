@@ -77,6 +77,22 @@ describe('a clone and a second site', () => {
     );
     await run('stage1', 'cp -a /var/tmp/own /var/tmp/other && pgcm backup setup --keep-backups 3');
     await fails('stage1', 'pgcm backup setup /var/tmp/other', /is a clone/);
+  });
+
+  it('a refresh gives the clone newer data, and keeps its CA, its login and its backups', async () => {
+    const refresh = `${INIT} --clone --discard-data`;
+    await fails('pg01', refresh, /not marked as a clone/);
+    const ca = await run('stage1', 'cat /etc/pgcm/tls/ca.crt');
+    await asApp('stage1', 'create table of_staging ()');
+    await asApp('pg01', 'create table of_production ()');
+    await run('pg01', 'pgcm backup now');
+    await fails('stage1', `${refresh} --repository /var/tmp/own`, /own backups/);
+    await run('stage1', refresh);
+    const tables = `select tablename from pg_tables where tablename ~ '^of_'`;
+    assert.equal(await asPostgres('stage1', tables), 'of_production');
+    assert.equal(await asApp('stage1', 'select count(*) from of_production'), '0');
+    assert.equal(await run('stage1', 'cat /etc/pgcm/tls/ca.crt'), ca);
+    await run('stage1', 'pgcm backup now && pgcm backup verify');
     await hosts.kill('stage1');
   });
 

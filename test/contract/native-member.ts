@@ -15,7 +15,7 @@ import { serverFolder, serverIdentity } from './server-process.js';
 import { freezeProcess } from '../support/freeze.js';
 
 /** All members can use the same ports, because each member has its own address. */
-const POSTGRES_PORT = 5432;
+export const POSTGRES_PORT = 5432;
 export const API_PORT = 8080;
 
 const PASSWORD = 'a password';

@@ -26,6 +26,7 @@ import { storedLostCommits } from '../../src/operations/recovery/installed.js';
 import { Notices, signNotice } from '../../src/operations/recovery/notices.js';
 import { ownWal } from '../../src/operations/recovery/own-wal.js';
 import { ClusterRecoveryWatch } from '../../src/operations/recovery/recovery-watch.js';
+import { readCloneSource } from '../../src/operations/restore/refresh.js';
 import { firstHostName } from '../../src/setup/host-name.js';
 import { storedHostId } from '../../src/util/files/host-id.js';
 import { damageMeanings, type StateFile } from '../../src/util/files/state-damage.js';
@@ -86,6 +87,7 @@ const rows: Record<StateFile, Row> = {
   'disks.json': { sound: { version: '15', parts: [], isOwed: true }, read: () => knownLayout(options) },
   'exchange.json': { sound: '{}\n', read: () => finishExchange(options).then(() => marks.unfinishedWork(options)) },
   'inheritance.json': { sound: { isClone: true }, read: () => readInheritance(options) },
+  'clone-source.json': { sound: { repository: { id: 'r', options: {}, authority: '' }, policy: { keep: '1' } }, read: readCloneSource },
   upgrade: { sound: 'preparing\n', read: () => marks.upgradeMark(options), assumed: 'converting' },
   'recovery.json': { sound: signNotice(notice, undefined), read: noticeOrWarning },
   'members.json': { sound: ['pg02:8080'], read: askedMembers },

@@ -44,6 +44,15 @@ it('kept data goes only by the command that gives it up', () => {
     assert.equal(mayDropKept('restore', decodeOperation(storedOperation('restore', { flags }))), undefined);
 });
 
+it('a refresh gives up the old data of a clone only in its last phase', () => {
+  const refresh = (phase: 'swap' | 'discard', ...flags: string[]) =>
+    operationOf('restore', { phase, flags: ['refresh', ...flags] });
+  assert.equal(mayDropKept('restore', refresh('discard'))?.scope, 'restore');
+  assert.equal(mayDropKept('upgrade', refresh('discard')), undefined);
+  for (const operation of [refresh('swap'), refresh('discard', 'dry-run')])
+    assert.equal(mayDropKept('restore', operation), undefined);
+});
+
 it('a lost host needs consent, unless it surely has no commit of its own', () => {
   const none = { name: 'pg02', count: 0, first: undefined, last: undefined, doubt: '' };
   assert.equal(mayDiscardLost(none, false)?.ground, 'exists-elsewhere');

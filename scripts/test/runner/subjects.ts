@@ -113,7 +113,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'backups',
     [
-      'azure|backups|extensions|object-storage|disk-layouts|restore-(safety|settings)|native-(archive|backup.*|from-backup|follower|restore)|second-site|clone-jobs',
+      'azure|backups|extensions|object-storage|disk-layouts|restore-(safety|settings)|native-(archive|backup.*|from-backup|follower|refresh|restore)|second-site|clone-jobs',
       'server-(archive-.*|own-archive|first-rules)',
     ],
     src(

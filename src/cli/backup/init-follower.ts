@@ -62,8 +62,10 @@ export async function initFollower(
 
 /** @throws PgcmError `usage` for a flag that `pgcm init` would ignore */
 export function requireFittingFlags(follows: boolean, flags: ReadonlySet<string> | undefined): void {
-  const unfit = follows ? ['clone', 'to', 'vip', 'listen', 'member-address'] : ['delay', 'discard-data'];
+  const unfit = follows ? ['clone', 'to', 'vip', 'listen', 'member-address'] : ['delay'];
   const name = unfit.find((one) => flags?.has(one));
   if (name !== undefined)
     throw new PgcmError('usage', `--${name} ${follows ? 'does not go with' : 'needs'} --follow`);
+  if (!follows && flags?.has('discard-data') === true && !flags.has('clone'))
+    throw new PgcmError('usage', '--discard-data needs --follow or --clone');
 }

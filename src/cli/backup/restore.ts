@@ -48,8 +48,8 @@ async function restore(context: Context): Promise<number> {
   let repository: Repository | undefined;
   let own: Own | undefined;
   const status = await withCluster(context, 'backup', async (opened) => {
-    const policy = policyOf(opened.known.spec);
     if (target === undefined) return config.undo ? undo(context, opened) : discard(context, opened);
+    const policy = policyOf(opened.known.spec);
     if (policy.isOn && opened.known.reports.some(({ primaryOf }) => primaryOf > 0))
       await ask(context, opened, { kind: 'archive', isFull: false }, FLUSH_LIMIT);
     if (config.into === '') return restoreCluster(context, opened, target);
@@ -93,7 +93,11 @@ The present data is kept until you run: pgcm restore --discard`;
 }
 
 function discard(context: Context, opened: Opened): Promise<number> {
-  const surplus = describeSurplus(policyOf(opened.known.spec), newsOf(opened.known).state?.backups ?? []);
+  const { spec } = opened.known;
+  // After an unfinished refresh, a clone has old data even without backups.
+  const policy = spec?.restored === undefined ? policyOf(spec) : spec.backup;
+  const surplus =
+    policy === undefined ? '' : describeSurplus(policy, newsOf(opened.known).state?.backups ?? []);
   const loss = `The data from before each restore is deleted. Afterwards, pgcm restore --undo is not possible.${surplus && `\n${surplus}`}`;
   return confirmed(
     context,

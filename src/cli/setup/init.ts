@@ -13,6 +13,7 @@ import { examine } from '../../setup/init/existing.js';
 import { initSteps } from '../../setup/init/init.js';
 import type { FromBackup } from '../../setup/init/init-options.js';
 import { requirePackage } from '../../setup/installation.js';
+import { passwordNews } from '../../setup/init/kit-passwords.js';
 import { md5Warning } from '../../setup/init/md5-roles.js';
 import { places } from '../../setup/places.js';
 import { restoreNotes } from '../../setup/init/restored.js';
@@ -21,11 +22,12 @@ import { runSteps } from '../../setup/steps.js';
 import { System } from '../../setup/system.js';
 import { describeCaveats } from '../../setup/takeover/caveats.js';
 import { describeChanges } from '../../setup/takeover/changes.js';
+import { refreshClone, wantsRefresh } from '../backup/refresh-clone.js';
 import { kitText } from '../backup/kit.js';
 import { requireWholeSource, sourceKit } from '../backup/source.js';
 import { firstTarget, targetInWords } from '../backup/target.js';
 import type { Command, CommandOutput } from '../context.js';
-import { describeTarget } from '../../domain/backup/restore-target.js';
+import { AS_REPLAYED, describeTarget } from '../../domain/backup/restore-target.js';
 import type { TokenKind } from '../../setup/join/tokens.js';
 import { invite, printResult, textOutput, type Invitation } from './results.js';
 import { etcdFlags, newToken, externalEtcd, howToConnect, requireRoot, showPlan, thisHost } from './setup.js';
@@ -42,6 +44,7 @@ export const run: Command<'init'> = async (context) => {
   requireRoot('init');
   const system = new System(signal);
   await requirePackage(system, 'init');
+  if (wantsRefresh(context)) return refreshClone(context, system);
   const found = await thisHost(config);
   const { host, warning } =
     config['member-address'] === '' && !follows
@@ -98,7 +101,8 @@ export const run: Command<'init'> = async (context) => {
   )
     warnings += `\nWarning: nothing was restored now, because ${host.name} had its data already. For other data, use a new host.\n`;
   await runSteps(steps, stdout);
-  for (const note of await restoreNotes(system)) warnings += `\nNote: ${oneLine(note)}\n`;
+  const { notes, login } = await passwordNews(system, backup);
+  for (const note of [...(await restoreNotes(system)), ...notes]) warnings += `\nNote: ${oneLine(note)}\n`;
   const inviteOne = (kind: TokenKind): Promise<Invitation> =>
     invite(
       { kind, via: host.address, hosts: options.hosts.default },
@@ -108,10 +112,13 @@ export const run: Command<'init'> = async (context) => {
   const tokens = { database: await inviteOne('database'), app: await inviteOne('app') };
   const reached =
     listen === undefined || covers(addresses.join(), host.address) ? host.address : addresses[0];
+  const ownLogins = `host ${reached}, port 6432, with your own roles and passwords`;
   const connect =
     (await readSecrets(system))?.takeover?.createsApp === false
-      ? `Connect:           host ${reached}, port 6432, with your own roles and passwords`
-      : `Connect:           psql '${connectionString('localhost')}'
+      ? `Connect:           ${ownLogins}`
+      : login !== undefined
+        ? `Connect:           ${login}\nOther clients:     ${ownLogins}`
+        : `Connect:           psql '${connectionString('localhost')}'
 Other clients:     host ${reached}, port 6432. The password of the role "app" is in ${places.appPassfile}`;
   stdout.write(`
 The cluster is up. Add two more hosts, so that it survives the loss of a host. On each new host, install pgcm and run:
@@ -151,6 +158,7 @@ async function fromBackup(config: ConfigOf<'init'>, stdout: CommandOutput): Prom
     kit: kitText(kit),
     secrets: kit.secrets,
     isClone: clone,
+    endsEarly: target.kind !== 'end' || to === AS_REPLAYED,
     flags: [`--to=${fixed}`, `--force=${force}`, `--clone=${clone}`, '--repository='],
   };
 }

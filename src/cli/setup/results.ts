@@ -73,7 +73,7 @@ export const textOutput = (context: Context): CommandOutput =>
 export function printResult(
   context: Context,
   result: Omit<SetupResult, 'steps' | 'tokens'>,
-  steps: readonly Step[],
+  steps: readonly Pick<Step, 'what'>[],
   tokens?: SetupResult['tokens'],
 ): void {
   if (wantsJson(context))

@@ -299,7 +299,8 @@ export const operationOptions = {
     explain:
       "Gives up the member's old data first, so that the disk needs no room for two copies. That includes commits " +
       'which only this member has. With use-backup, only the ' +
-      'files that differ are restored. With follow, a follower begins again from a backup. It counts only as a flag.',
+      'files that differ are restored. With follow, a follower begins again from a backup. With clone, an existing clone gets new data, ' +
+      'and needs room for both copies. It counts only as a flag.',
   }),
   'terminate-blockers': option({
     kind: duration('allowed'),

@@ -87,7 +87,8 @@ export interface KindRequests {
     readonly includesServices: boolean;
   };
   restore: {
-    readonly action: 'restore' | 'undo' | 'discard';
+    /** A `refresh` names the member that has the keys of the clone's source. */
+    readonly action: 'restore' | 'undo' | 'discard' | 'refresh';
     /** The recovery target, or `undo:` and the id of the restore to undo. */
     readonly target: string | undefined;
   };

@@ -1,4 +1,5 @@
 import type { Restored } from '../backup/backup.js';
+import { isRefresh } from '../backup/refresh.js';
 import type { Operation } from '../operations/operation.js';
 import { isHarmless, type LostCommits } from '../replication/recovery.js';
 import { grant } from './grant.js';
@@ -30,6 +31,13 @@ export type KeptAfter = keyof typeof CONSENT;
 export type KeptPermit = Permit<'drop-kept', KeptAfter>;
 
 export function mayDropKept(after: KeptAfter, operation: Operation): KeptPermit | undefined {
+  if (after === 'restore' && isRefresh(operation) && operation.phase === 'discard' && !operation.isDryRun)
+    return grant(
+      'drop-kept',
+      'given-up',
+      'an administrator has refreshed the clone with --discard-data',
+      after,
+    );
   return operation.kind === after && operation.action === CONSENT[after] && !operation.isDryRun
     ? grant('drop-kept', 'given-up', `an administrator has run pgcm ${after} --${CONSENT[after]}`, after)
     : undefined;

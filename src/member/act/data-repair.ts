@@ -23,6 +23,8 @@ import type { Decision } from '../decide/decide.js';
 import { CopyAttempts } from './copy-attempts.js';
 import { permitRepair, type RepairCause } from './repair-permits.js';
 import { copyText } from '../../domain/cluster/doing.js';
+import { isRefresh } from '../../domain/backup/refresh.js';
+import { running } from '../../domain/operations/operation.js';
 
 export interface DataRepairOptions {
   readonly member: string;
@@ -232,7 +234,9 @@ export class DataRepair {
       (await this.#fromBackup(permit, primary, local, lacksWalAfter, signal))
     )
       return;
-    if (isKept || needsCopy || !allowed.rewind) return this.#copy(permit, primary, local, signal);
+    // A clone and its source choose their timelines independently, so pg_rewind could mistake one for another.
+    const mayRewind = allowed.rewind && !isRefresh(running(shared.coordination?.operations));
+    if (isKept || needsCopy || !mayRewind) return this.#copy(permit, primary, local, signal);
     try {
       await this.#transfer(signal, (on) => server.rewind(upstreamOf(shared, primary), on, permit));
       await observer.commits.forget();

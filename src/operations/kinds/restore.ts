@@ -16,6 +16,7 @@ import {
 } from '../planning.js';
 import { step, streams, wait, waitAtMost, type Next, type Planner } from '../planning.js';
 import type { OperationOf } from '../../domain/operations/operation.js';
+import { isRefresh, whyNoRefresh } from '../../domain/backup/refresh.js';
 
 const STOP_LIMIT: Milliseconds = 5 * 60_000;
 const START_LIMIT: Milliseconds = 15 * 60_000;
@@ -28,6 +29,9 @@ export const restore: Planner<'restore'> = {
   begin(world) {
     const { spec, members, primary, entitled } = world;
     if (world.operation.action === 'discard') return discard(world);
+    const refresher = isRefresh(world.operation) ? (world.operation.members[0] ?? '') : undefined;
+    const why = refresher === undefined ? undefined : whyNoRefresh(spec, refresher);
+    if (why !== undefined) return end('refused', why);
     const resting = spec.members.find(({ maintenance, name }) => maintenance && members.includes(name))?.name;
     if (resting !== undefined)
       return end(
@@ -36,10 +40,8 @@ export const restore: Planner<'restore'> = {
       );
     const refusal = refuseAbsent(world, members);
     if (refusal !== undefined) return refusal;
-    const wanted =
-      world.operation.action === 'undo'
-        ? [spec.restored?.keeper ?? '']
-        : [primary, world.lastPrimary, ...entitled, ...members];
+    const only = world.operation.action === 'undo' ? (spec.restored?.keeper ?? '') : refresher;
+    const wanted = only === undefined ? [primary, world.lastPrimary, ...entitled, ...members] : [only];
     const to = wanted.find((name) => present(world).includes(name));
     if (to === undefined) return end('refused', `pgcm supervise is down on ${named(wanted.filter(Boolean))}`);
     // The other members may need a copy of the restored data.
@@ -116,9 +118,13 @@ export const restore: Planner<'restore'> = {
     );
     if (primary === '') return waitAtMost(world, START_LIMIT, 'the cluster has a primary');
     if (behind.length > 0) return wait(`the WAL streams to ${named(behind)}`, behind);
+    // An absent member could not delete its old data, and nothing would remind of it.
+    if (isRefresh(world.operation) && world.members.every((name) => present(world).includes(name)))
+      return discard(world);
+    const backup = spec.backup === undefined ? '' : ', and a new backup begins';
     const kept = `${spec.restored?.keeper ?? ''} keeps the data that this has replaced. To return to it: pgcm restore --undo. To delete it: pgcm restore --discard`;
     const data = world.operation.action === 'undo' ? 'the data from before the restore' : 'the restored data';
-    return end('done', `all members have ${data}, and a new backup begins. ${kept}`);
+    return end('done', `all members have ${data}${backup}. ${kept}`);
   },
 
   discard(world) {
@@ -127,7 +133,10 @@ export const restore: Planner<'restore'> = {
       return waitAtMost(world, START_LIMIT, 'the old data is deleted');
     if (problems(world) !== '') return end('stopped', problems(world));
     const { restored: _discarded, ...rest } = spec;
-    return end('done', 'the data from before the restore is deleted', {
+    const text = isRefresh(world.operation)
+      ? 'the clone has the new data, and its old data is deleted'
+      : 'the data from before the restore is deleted';
+    return end('done', text, {
       ...rest,
       revision: spec.revision + 1,
     });

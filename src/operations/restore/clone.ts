@@ -1,5 +1,5 @@
 import { Pauses } from '../../adapters/postgres/archive/archive-pauses.js';
-import { textOf } from '../../adapters/postgres/client/connection.js';
+import { textOf, type Row } from '../../adapters/postgres/client/connection.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 import { quoteText, writeSettings, type Settings } from '../../adapters/postgres/settings/settings.js';
@@ -26,10 +26,22 @@ const DATABASES =
 /** `pgcm init` gives pgcm_proxy a new password later. */
 const OWN_ROLES = `SELECT rolname::text AS name FROM pg_authid WHERE rolname IN ('pgcm_proxy', 'pgcm_import')`;
 
+/** The hash of each role's password, or NULL. The names and the hashes are quoted for SQL. */
+export type RolePasswords = ReadonlyMap<string, string>;
+
+export async function readPasswords(query: (sql: string) => Promise<readonly Row[]>): Promise<RolePasswords> {
+  const rows = await query(
+    'SELECT quote_ident(rolname) AS role, quote_nullable(rolpassword) AS hash FROM pg_authid',
+  );
+  return new Map(rows.map(({ role, hash }) => [textOf(role), textOf(hash)]));
+}
+
+/** @param own in a refresh, the passwords of the clone, which stay */
 export async function detachDatabases(
   { standbyUser, standbyPassword }: Pick<ServerOptions, 'standbyUser' | 'standbyPassword'>,
   server: Pick<SeparateServer, 'query'>,
   signal: AbortSignal,
+  own: RolePasswords = new Map(),
 ): Promise<readonly string[]> {
   const names = async (sql: string, database?: string): Promise<readonly string[]> =>
     (await server.query(sql, signal, database)).map((row) => textOf(row['name']));
@@ -53,9 +65,15 @@ export async function detachDatabases(
   }
   for (const role of await names(OWN_ROLES))
     await server.query(writing(`ALTER ROLE ${role} PASSWORD NULL`), signal);
+  const restored = await readPasswords((sql) => server.query(sql, signal));
+  const differing = [...own].filter(([role, hash]) => restored.has(role) && restored.get(role) !== hash);
+  for (const [role, hash] of differing)
+    await server.query(writing(`ALTER ROLE ${role} PASSWORD ${hash}`), signal);
+  const kept = differing.map(([role]) => quoteText(role)).join();
   const renewed = quoteText(standbyPassword === undefined ? '' : standbyUser);
   const roles = await names(
-    `SELECT rolname::text AS name FROM pg_authid WHERE rolcanlogin AND rolpassword IS NOT NULL AND rolname <> ${renewed} ORDER BY 1`,
+    `SELECT rolname::text AS name FROM pg_authid WHERE rolcanlogin AND rolpassword IS NOT NULL AND rolname <> ${renewed}
+     AND quote_ident(rolname) <> ALL (ARRAY[${kept}]::text[]) ORDER BY 1`,
   );
   return [
     ...listing('pgcm has disabled these subscriptions, and detached them from their slots', subscriptions),

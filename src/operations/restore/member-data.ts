@@ -61,6 +61,8 @@ export interface ClusterRestore {
   readonly record: Pick<Entitlement, 'system' | 'timeline' | 'highest'>;
   /** Whether a database that accepts no login is only a warning. */
   readonly isForced: boolean;
+  /** Only if the repository is that of a clone's source. It gets the running server, and returns warnings. */
+  readonly detach?: (server: SeparateServer, signal: AbortSignal) => Promise<readonly string[]>;
 }
 
 /**
@@ -193,13 +195,15 @@ export class MemberData {
   }
 
   /** Checks that a restore of the cluster can be prepared here, and changes nothing. */
-  async examine({ target, record }: ClusterRestore, signal: AbortSignal): Promise<RestoreRoute> {
+  async examine({ target, record, detach }: ClusterRestore, signal: AbortSignal): Promise<RestoreRoute> {
     const options = this.#options;
     await requireMovable(options);
     await requireSandbox(options, signal);
-    const route = await findRoute(this.#tool, target, signal, record);
+    // A clone's timelines say nothing about those of its source.
+    const own = detach === undefined ? record : undefined;
+    const route = await findRoute(this.#tool, target, signal, own);
     // The restored data would get a timeline above those of the successor.
-    await requireNoSuccessor(this.#tool, record, signal);
+    if (own !== undefined) await requireNoSuccessor(this.#tool, own, signal);
     const [{ label, size }] = route.backups;
     const ground = await memberGround(options, await sideFolder(options, 'restore'));
     const needs = await needsOf(ground, size, await this.#tool.tablespaces(label, signal));
@@ -213,11 +217,10 @@ export class MemberData {
     onProgress: OnProgress,
     signal: AbortSignal,
   ): Promise<readonly string[]> {
-    const { id, record, isForced } = restore;
+    const { id, record, isForced, detach = disableSubscriptions } = restore;
     const folder = await sideFolder(this.#options, 'restore');
-    const [preparedFor, ...known] =
-      (await ifExists(readFile(join(folder, READY), 'utf8')))?.split('\n') ?? [];
-    if (preparedFor === id) return known;
+    const known = await this.prepared(id);
+    if (known !== undefined) return known;
     await this.dropPrepared();
     const route = await this.examine(restore, signal);
     const warnings: string[] = [];
@@ -225,7 +228,7 @@ export class MemberData {
       const closed = await closedDatabases(server, on);
       if (closed.length > 0 && !isForced)
         throw new PgcmError('refused', `${closed.join('. ')}. To go on all the same, add --force`);
-      warnings.push(...(await disableSubscriptions(server, on)), ...closed);
+      warnings.push(...(await detach(server, on)), ...closed);
     };
     try {
       const as = Math.max(record.highest, route.highest) + TIMELINES_AHEAD;
@@ -247,6 +250,13 @@ export class MemberData {
     }
     await replaceDurably(join(folder, READY), [id, ...warnings].join('\n'));
     return warnings;
+  }
+
+  /** The warnings of `prepare`, if that has completed the data of this operation. */
+  async prepared(id: string): Promise<readonly string[] | undefined> {
+    const file = join(await sideFolder(this.#options, 'restore'), READY);
+    const [preparedFor, ...warnings] = (await ifExists(readFile(file, 'utf8')))?.split('\n') ?? [];
+    return preparedFor === id ? warnings : undefined;
   }
 
   /** Checks that the data in a side folder can become this member's, and changes nothing. @throws PgcmError `refused` */

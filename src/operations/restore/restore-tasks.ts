@@ -9,6 +9,7 @@ import { logicalLosses } from './logical.js';
 import type { MemberData } from './member-data.js';
 import type { OnProgress } from './recover.js';
 import type { OperationOf } from '../../domain/operations/operation.js';
+import { prepareRefresh } from './refresh.js';
 
 /** With this target, a restore returns to the data that the operation with the following id has kept. */
 const UNDO = 'undo:';
@@ -34,6 +35,13 @@ export class RestoreTasks {
     const { id, action, target = '', isDryRun, isForced } = operation;
     const data = this.#data;
     const { record } = requireRecord(await this.#store.read(signal));
+    if (action === 'refresh')
+      return prepareRefresh(
+        this.#options,
+        { id, target: targetFrom(target), record, isForced, isDryRun },
+        onProgress,
+        signal,
+      );
     const losses = await logicalLosses(this.#options, action === 'undo', signal);
     if (action === 'undo') {
       const folder = await this.#source(operation);

@@ -25,6 +25,8 @@ export interface FromBackup {
   /** Those of the old cluster, so that the passwords of its clients stay valid. */
   readonly secrets: ClusterSecrets | undefined;
   readonly isClone: boolean;
+  /** Whether --to may leave out archived commits. */
+  readonly endsEarly: boolean;
   /** More flags for `pgcm create`. */
   readonly flags: readonly string[];
 }

@@ -15,6 +15,7 @@ import {
 import { keepCopies, openExisting } from './existing.js';
 import { readAuthority, signOwnCertificate } from '../certificates/identity.js';
 import { openOwnFolders } from '../installation.js';
+import { renewOutdatedPasswords } from './kit-passwords.js';
 import { places } from '../places.js';
 import { createDatabase, createRoles, startSupervise, waitForPrimary } from '../programs/postgres.js';
 import { inheritAccess } from './restored.js';
@@ -41,7 +42,7 @@ export async function initSteps(
   const { host, system, log, signal, externalEtcd } = given;
   const existing = examined?.existing;
   const stored = await readSecrets(system);
-  const secrets = await secretsFor(given, existing);
+  let secrets = await secretsFor(given, existing);
   const follows = await isFollower(system);
   const remarks = await requireVersions(
     system,
@@ -115,6 +116,7 @@ export async function initSteps(
         if (follows) await endFollower(system);
         await startSupervise(system);
         await waitForPrimary(system, secrets.place, signal);
+        secrets = await renewOutdatedPasswords(system, secrets, given.backup?.endsEarly);
         await createRoles(system, secrets);
       },
     },

@@ -18,7 +18,6 @@ export async function configureDatabaseHost(
   etcd: OptionValues,
   settings: string = postgresSettings,
 ): Promise<void> {
-  const { standby, proxy } = secrets.passwords;
   // `pgcm create` and PostgreSQL run as the user postgres. Add this user to the group pgcm, so that it can read the
   // host's TLS key and passwords.
   await system.run('usermod', ['--append', '--groups', 'pgcm', 'postgres']);
@@ -26,13 +25,18 @@ export async function configureDatabaseHost(
   // Store the cluster's secrets, so that this host can send them to each new database host that runs `pgcm join`.
   await writeSecrets(system, secrets);
   await keepRepositoryKeys(system);
-  await system.write(places.standbyPassfile, `*:*:*:${standbyUserOf(secrets)}:${standby}\n`, onlyPostgres);
-  await system.write(places.proxyPassword, `${proxy}\n`, groupReadable);
+  await writePasswordFiles(system, secrets);
   await system.write(places.postgresSettings, settings, worldReadable);
   const config = databaseHostConfig(host, secrets.place, { ...etcd, ...takeoverOptions(secrets) }, secrets);
   await system.create(places.config, config, worldReadable);
-  await writeAppPassfile(system, secrets.passwords);
   await bouncerPassword(system);
+}
+
+export async function writePasswordFiles(system: System, secrets: ClusterSecrets): Promise<void> {
+  const { standby, proxy } = secrets.passwords;
+  await system.write(places.standbyPassfile, `*:*:*:${standbyUserOf(secrets)}:${standby}\n`, onlyPostgres);
+  await system.write(places.proxyPassword, `${proxy}\n`, groupReadable);
+  await writeAppPassfile(system, secrets.passwords);
 }
 
 /** The options that a cluster needs if it began with an existing server. */

@@ -33,7 +33,9 @@ export async function createDatabase(
   backup?: FromBackup,
 ): Promise<void> {
   const { standbyPassword: password, kit } = places;
-  const files = ['--config-file', places.config, '--standby-password-file', password];
+  // Only a clone has a new password. That of a kit may have been replaced: see `renewOutdatedPasswords`.
+  const login = backup?.isClone === false ? [] : ['--standby-password-file', password];
+  const files = ['--config-file', places.config, ...login];
   const restore = backup === undefined ? [] : ['--from-backup', kit, ...backup.flags];
   // With an empty data directory, `pgcm create` would take the newest server.
   const [newest] = await installedPostgres();
@@ -120,7 +122,7 @@ export async function waitForCopy(
 }
 
 /** SQL to run before setting a password. It turns off statement logging for the session, and selects SCRAM hashes. */
-const PROTECT_PASSWORDS = `
+export const PROTECT_PASSWORDS = `
   SET log_statement = none; SET log_min_duration_statement = -1; SET log_min_error_statement = panic;
   SET password_encryption = 'scram-sha-256';`;
 

@@ -33,6 +33,7 @@ export const damageMeanings = {
   'exchange.json': { error: 'Old and new data may be spread over the data directory and its side folders. Save them all. Then, to give them up for a copy of the primary, run: echo {} > FILE' },
   // Its defaults would drop the old cluster's restrictions, and take a clone for the cluster itself.
   'inheritance.json': { error: 'If pgcm init --from-backup has not finished, move the data away, and repeat that command. Otherwise run: rm FILE' },
+  'clone-source.json': { absent: 'The refresh of the clone is refused, and can be repeated.' },
   upgrade: { assumed: 'A major upgrade has begun to convert the data.' },
   'recovery.json': { error: 'pgcm goes on without it, and gets the notice again from etcd or another member' },
   'members.json': { absent: 'etcd names the members again.' },

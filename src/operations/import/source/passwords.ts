@@ -1,20 +1,11 @@
-import { createHash, createHmac, pbkdf2Sync, randomBytes } from 'node:crypto';
 import { sqlState } from '../../../adapters/postgres/client/connection.js';
 import { newClient } from '../../../adapters/postgres/client/login.js';
 import { PgcmError } from '../../../domain/errors.js';
 import type { ImportSource } from '../../../domain/operations/import.js';
 import { describeLogin, LOGIN_LIMIT, sourceLogin } from '../servers.js';
+import { scramHash } from '../../../util/crypto/scram.js';
 
-export function scramHash(
-  password: string,
-  salt = randomBytes(16).toString('base64'),
-  rounds = 4_096,
-): string {
-  const salted = pbkdf2Sync(password.normalize('NFKC'), Buffer.from(salt, 'base64'), rounds, 32, 'sha256');
-  const key = (name: string): Buffer => createHmac('sha256', salted).update(name).digest();
-  const stored = createHash('sha256').update(key('Client Key')).digest('base64');
-  return `SCRAM-SHA-256$${rounds}:${salt}$${stored}:${key('Server Key').toString('base64')}`;
-}
+export { scramHash };
 
 const WRONG_PASSWORD = '28P01';
 const OTHER_METHODS = ['authenticationMD5Password', 'authenticationCleartextPassword'];

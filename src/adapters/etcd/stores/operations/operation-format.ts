@@ -126,7 +126,12 @@ const formats: { readonly [K in OperationKind]: Format<CommonFlags & KindRequest
     settings: 'field',
     ...specChange,
   },
-  restore: { action: actionFlag(['undo', 'discard'], 'restore'), target: 'field', to: 'field', ...common },
+  restore: {
+    action: actionFlag(['undo', 'discard', 'refresh'], 'restore'),
+    target: 'field',
+    to: 'field',
+    ...common,
+  },
   switchover: { ...move, ...common, switchoverOptions: switchoverFlags },
   upgrade: {
     action: actionFlag(['finish', 'back'], 'upgrade'),

@@ -1,0 +1,90 @@
+import { inheritanceFile } from '../../adapters/postgres/data/inheritance.js';
+import { isScramHashOf } from '../../util/crypto/scram.js';
+import {
+  newPassword,
+  readSecrets,
+  standbyUserOf,
+  writeSecrets,
+  type ClusterSecrets,
+} from '../certificates/cluster-secrets.js';
+import { places } from '../places.js';
+import { writePasswordFiles } from '../programs/database-host.js';
+import { PROTECT_PASSWORDS, psqlCommand, sql } from '../programs/postgres.js';
+import type { System } from '../system.js';
+import type { FromBackup } from './init-options.js';
+
+/** A kit can be older than a change of a password. So its passwords are only compared with the data, and never set. */
+
+const isFromBackup = (system: System): Promise<boolean> => system.exists(inheritanceFile(places.state));
+
+/** Empty if the role does not exist, and `none` if it has no password with which it could log in. */
+const hashOf = (system: System, { place }: ClusterSecrets, role: string): Promise<string> =>
+  sql(
+    system,
+    place,
+    `SELECT CASE WHEN NOT rolcanlogin OR rolvaliduntil < now() OR rolpassword IS NULL THEN 'none' ELSE rolpassword END
+     FROM pg_authid WHERE rolname = '${role}'`,
+  );
+
+/**
+ * Gives pgcm's roles new passwords, unless the restored data confirms the stored ones. `createRoles` must follow.
+ * @param endsEarly a password may have been replaced after the end of this data, so it confirms nothing
+ */
+export async function renewOutdatedPasswords(
+  system: System,
+  stored: ClusterSecrets,
+  endsEarly = false,
+): Promise<ClusterSecrets> {
+  if (!(await isFromBackup(system))) return stored;
+  // Other hosts may have the stored passwords by now.
+  if (await system.succeeds('systemctl', ['is-enabled', '--quiet', 'pgcm-join.socket'])) return stored;
+  const confirmedOrNew = async (role: string, password: string): Promise<string> =>
+    !endsEarly && isScramHashOf(password, await hashOf(system, stored, role)) ? password : newPassword();
+  const { standby, proxy, app } = stored.passwords;
+  const passwords = {
+    ...stored.passwords,
+    standby: await confirmedOrNew(standbyUserOf(stored), standby),
+    proxy: await confirmedOrNew('pgcm_proxy', proxy),
+    // Applications use this role, so pgcm chooses its password only if it has to create it.
+    app: (await hashOf(system, stored, 'app')) === '' ? newPassword() : app,
+  };
+  const secrets = { ...stored, passwords };
+  await writeSecrets(system, secrets);
+  await writePasswordFiles(system, secrets);
+  if (passwords.standby !== standby)
+    await sql(
+      system,
+      stored.place,
+      `SET synchronous_commit = local; ${PROTECT_PASSWORDS} ALTER ROLE "${standbyUserOf(stored)}" PASSWORD '${passwords.standby}'`,
+    );
+  // An interrupted run may have started the proxy, which reads its password only once.
+  await system.run('systemctl', ['try-restart', 'pgcm-proxy']);
+  return secrets;
+}
+
+export interface PasswordNews {
+  readonly notes: readonly string[];
+  /** A command that logs in. Only set if the usual one, with app.pgpass, would fail. */
+  readonly login?: string;
+}
+
+/** What the administrator must know about the passwords of a cluster that has come from a backup. */
+export async function passwordNews(
+  system: System,
+  backup: Pick<FromBackup, 'secrets' | 'isClone'> | undefined,
+): Promise<PasswordNews> {
+  const secrets = await readSecrets(system);
+  if (secrets === undefined || !(await isFromBackup(system))) return { notes: [] };
+  const { passwords, place, takeover } = secrets;
+  const ofKit = (backup?.isClone === false ? backup.secrets?.passwords : undefined) ?? passwords;
+  const renewed = [
+    ...(ofKit.standby === passwords.standby ? [] : [standbyUserOf(secrets)]),
+    ...(ofKit.proxy === passwords.proxy ? [] : ['pgcm_proxy']),
+  ];
+  const saveKit = `These roles have new passwords, because those in the kit may have been replaced: ${renewed.join(', ')}. Save a new kit: pgcm backup kit > pgcm-kit.json`;
+  const notes = renewed.length === 0 ? [] : [saveKit];
+  if (takeover?.createsApp === false || isScramHashOf(passwords.app, await hashOf(system, secrets, 'app')))
+    return { notes };
+  const outdated = `The role "app" is as in the restored data, and the password in ${places.appPassfile} does not work for it. Write the right one into that file, here and on each host that joins`;
+  return { notes: [...notes, outdated], login: `${psqlCommand(place)} -d app` };
+}

@@ -99,7 +99,7 @@ export const run: Command<'init'> = async (context) => {
     backup !== undefined &&
     (await system.succeeds('systemctl', ['is-enabled', '--quiet', 'pgcm-supervise']))
   )
-    warnings += `\nWarning: nothing was restored now, because ${host.name} had its data already. For other data, use a new host.\n`;
+    warnings += `\nWarning: nothing was restored now, because ${host.name} had its data already. For other data, ${backup.isClone ? 'add --discard-data' : 'use a new host'}.\n`;
   await runSteps(steps, stdout);
   const { notes, login } = await passwordNews(system, backup);
   for (const note of [...(await restoreNotes(system)), ...notes]) warnings += `\nNote: ${oneLine(note)}\n`;

@@ -14,6 +14,8 @@ const NAMES = ['missing', 'copy', 'opened', 'empty', 'used'] as const;
 class Server extends ImportServer {
   readonly dropped: string[] = [];
   silent = '';
+  /** The size of a table that only the cluster has. */
+  unsaved = 0;
 
   constructor(side: ImportSide) {
     super(side, { login: { host: side, port: 0, user: '', password: '' }, tag: '' });
@@ -23,6 +25,9 @@ class Server extends ImportServer {
     if (database === this.silent) return Promise.reject(new Error('no such database'));
     this.dropped.push(...(/DROP DATABASE "(\w+)"/.exec(sql)?.slice(1) ?? []));
     const answer = (...values: unknown[]) => Promise.resolve(values.map((value) => ({ value }) as R));
+    if (this.unsaved > 0 && sql.includes('"savedSchema"'))
+      return Promise.resolve([{ name: 'public.gone', size: this.unsaved } as R]);
+    if (sql.includes('FROM ONLY public.gone')) return answer(true);
     if (sql.includes('aclexplode'))
       return answer(...({ copy: [OWN], opened: [OWN, 'app'] }[String(name)] ?? ['app']));
     if (sql.includes('FROM pg_database WHERE')) return answer(name !== 'missing');
@@ -30,8 +35,8 @@ class Server extends ImportServer {
   }
 }
 
-async function end(side: ImportSide, flags: readonly string[], silent = '') {
-  const [source, cluster] = [Object.assign(new Server('source'), { silent }), new Server('cluster')];
+async function end(side: ImportSide, flags: readonly string[], silent = '', cluster = new Server('cluster')) {
+  const source = Object.assign(new Server('source'), { silent });
   const task = {
     ...{
       source,
@@ -51,6 +56,15 @@ it('a cancel drops only the copies that admit no client, and says why', async ()
   const { result, message, dropped } = await end('source', ['cancel']);
   assert.deepEqual([result, dropped], ['cancelled', ['copy']]);
   assert.match(message, /dropped .* copy, because the source has the data/);
+});
+
+it('a cancel keeps the copy if the disk has no room for the tables that it must save', async () => {
+  const cluster = Object.assign(new Server('cluster'), { unsaved: 2 ** 52 });
+  await assert.rejects(
+    end('source', ['cancel'], '', cluster),
+    /rows of public\.gone, and the disk .* has only .* Make room/,
+  );
+  assert.deepEqual(cluster.dropped, []);
 });
 
 it('every other end of an import keeps all databases', async () => {

@@ -125,8 +125,8 @@ export function importFindings(state: ImportState | undefined): readonly Finding
   const { text, advice } = describeImport(state);
   const remedy =
     state.side === 'source'
-      ? "after a migration or a failover, repeat pgcm import copy. Otherwise see PostgreSQL's log on both sides, or run: pgcm cancel import"
-      : "see PostgreSQL's log on both sides, or run: pgcm import finish";
+      ? 'repeat pgcm import copy, which cures the cause or names it, or run: pgcm cancel import'
+      : 'pgcm import back --dry-run names the cause. See "Repair the way back" in the manual, or run: pgcm import finish';
   return [
     finding('operation', '', `${text}. ${advice}`),
     ...(state.trouble === '' || !isImporting(state)

@@ -124,12 +124,13 @@ async function copyAll(
   const rolesChanged = (await copyRoles(task, names)) ? monotonic() : -Infinity;
   const dropped: DropDatabasePermit[] = [];
   for (const flow of flows) {
-    const work = new DatabaseCopy(task, flow, names, rehearsed.get(flow.database) as Rehearsed);
     // Each subscription takes a worker, and copying a table takes another.
     const resting = (await hasSpareWorker(task, names)) ? [] : flows.filter((other) => other !== flow);
     for (const other of resting) if (await isSubscribed(other)) await stopSubscription(other, signal);
-    await yielding(task, source, flow.database, () => work.run());
-    if (work.dropped !== undefined) dropped.push(work.dropped);
+    const permit = await yielding(task, source, flow.database, (yields) =>
+      new DatabaseCopy(task, flow, names, rehearsed.get(flow.database) as Rehearsed, yields).run(),
+    );
+    if (permit !== undefined) dropped.push(permit);
   }
   for (const flow of flows)
     await persisting(task, async () => {

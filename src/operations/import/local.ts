@@ -22,7 +22,7 @@ import { settle } from './settle.js';
 import { setPatience } from './stream.js';
 import { switched, switchTo } from './switch.js';
 import type { ImportEnding, ImportTask } from './task.js';
-import { troubleOf } from './watch.js';
+import { protectWrites, SenderHistory, troubleOf, unreachable } from './watch.js';
 import type { ImportAction } from '../../domain/operations/requests.js';
 import type { OperationOf } from '../../domain/operations/operation.js';
 import { removeRehearsalServer } from './schema/rehearsal-server.js';
@@ -48,6 +48,7 @@ export class LocalImport {
   /** Why the servers could not be settled, or ''. */
   #unsettled = '';
   #hadTrouble = false;
+  readonly #senders = new SenderHistory();
 
   constructor(options: ServerOptions, store: ImportStore, pauser: () => Pauser) {
     this.#options = options;
@@ -99,14 +100,18 @@ export class LocalImport {
       );
       return;
     }
-    const found =
-      (!state.isSettled && this.#unsettled) ||
-      (await this.#briefly(state, 'watch', signal, async (servers) => {
-        await setPatience(servers.cluster, state.side === 'source');
-        return troubleOf(servers, state);
-      }).catch((error: unknown) => `the import cannot reach ${describeError(error)}`));
+    const unsettled = state.isSettled ? '' : this.#unsettled;
+    let released: readonly string[] = [];
+    const found = await this.#briefly(state, 'watch', signal, async (servers) => {
+      const protection = await protectWrites(servers, state);
+      released = protection.released;
+      if (unsettled !== '') return unsettled;
+      await setPatience(servers.cluster, state.side === 'source');
+      return protection.errors[0] ?? troubleOf(servers, state, this.#senders);
+    }).catch((error: unknown) => unsettled || unreachable(error));
     // A subscription needs some seconds to begin.
-    const trouble = this.#hadTrouble || state.trouble !== '' ? found : '';
+    const lasting = this.#hadTrouble || state.trouble !== '' ? found : '';
+    const trouble = oneLine([...released, lasting].filter(Boolean).join('; '));
     this.#hadTrouble = found !== '';
     if (trouble !== state.trouble) await this.#store.change({ trouble }, signal);
   }

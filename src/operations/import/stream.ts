@@ -8,6 +8,8 @@ import { whileAdvancing, Stalled } from '../../util/time/advancing.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { RELATIONS, ofExtensions, TABLES } from './schema/catalog.js';
+import { type Blockage, blockageOf } from './tables/blockage.js';
+import { FailureStreak, LOOK_INTERVAL, sightStream } from './tables/failures.js';
 
 /** The logical replication of one database: publications and a slot on one side, and a subscription on the other. */
 
@@ -130,20 +132,44 @@ export async function drain(flow: Flow, signal: AbortSignal, marked?: string): P
   const { database, from, to } = flow;
   const position = marked ?? (await markPosition(flow));
   const what = `database ${database}: waiting for the changes of ${from.title}`;
+  const arrives = async (on: AbortSignal, watchesFailures: boolean): Promise<boolean> => {
+    const streak = new FailureStreak();
+    while (!(await until(() => hasApplied(flow, position), { what, every: 3, limit: LOOK_INTERVAL }, on)))
+      if (watchesFailures && streak.see(await sightStream(flow))) return false;
+    return true;
+  };
+  const advancing = {
+    what,
+    gauge: () => to.value(database, HEARD, to.nameOf(database)),
+    stall: RECONNECT_LIMIT,
+  };
   try {
-    await whileAdvancing(
-      { what, gauge: () => to.value(database, HEARD, to.nameOf(database)), stall: RECONNECT_LIMIT },
-      signal,
-      (on) => until(() => hasApplied(flow, position), { what, every: 3 }, on),
-    );
+    if (await whileAdvancing(advancing, signal, (on) => arrives(on, true))) return;
+    const blockage = await blockageOf(flow, signal);
+    if (blockage !== undefined)
+      throw new PgcmError('refused', `${what}: ${blockage.cause}. ${await cureFor(flow, blockage)}`);
+    await whileAdvancing(advancing, signal, (on) => arrives(on, false));
   } catch (error) {
     if (!(error instanceof Stalled)) throw error;
-    const next = to.side === 'cluster' ? `. ${COPY_AGAIN}` : '';
+    const next = to.side === 'cluster' ? COPY_AGAIN : GIVE_UP;
     throw new PgcmError(
       'timed-out',
-      `${describeError(error)}. PostgreSQL's log on ${to.title} says why${next}`,
+      `${describeError(error)}. PostgreSQL's log on ${to.title} says why. ${next}`,
     );
   }
+}
+
+const GIVE_UP = 'To do without the way back, run: pgcm import finish';
+
+/** After a switch, only the cluster has the newest commits, and pgcm deletes no row on either side. */
+async function cureFor(flow: Flow, { tables }: Blockage): Promise<string> {
+  if (flow.to.side === 'cluster') return COPY_AGAIN;
+  if (tables.length === 0) return GIVE_UP;
+  const own = (await subscribedPublications(flow)).filter((name) =>
+    tables.some((oid) => name.startsWith(`${OWN}_${oid}_`)),
+  );
+  const leaveOut = `, or run there ALTER SUBSCRIPTION ${OWN} DROP PUBLICATION ${own.join()}, and go on with "Repair the way back" in the manual`;
+  return `Correct that on the source${own.length > 0 ? leaveOut : ''}. ${GIVE_UP}`;
 }
 
 /** A quiet server flushes the mark of `drain` only after its wal_writer_delay, which is usually 200 ms. */

@@ -35,15 +35,17 @@ const guard = (tag: string): string => `
 const GUARD_TAG = 'pgcm import guard';
 const RESTART_DELAY: Milliseconds = 500;
 
-/** While `work` runs, no session in this database of `server` waits long for the import. */
+/** While `work` runs, no session in this database of `server` waits long for the import. `work` can ask how often it has yielded. */
 export async function yielding<T>(
   { say, signal }: ImportTask,
   server: ImportServer,
   database: string,
-  work: () => Promise<T>,
+  work: (yields: () => number) => Promise<T>,
 ): Promise<T> {
   const told = new Set<string>();
+  let yields = 0;
   const onInfo = (need: string): void => {
+    yields += 1;
     if (told.has(need)) return;
     told.add(need);
     void say(
@@ -58,7 +60,7 @@ export async function yielding<T>(
     while ((await sleep(RESTART_DELAY, on)) !== 'aborted');
   });
   try {
-    const result = await work();
+    const result = await work(() => yields);
     ended.abort();
     // After an error, the loop goes on for as long as a session of the import is left.
     await server

@@ -8,7 +8,8 @@ import {
 import { type ImportTask, persisting } from '../task.js';
 import type { ImportServer } from '../servers.js';
 import { type Flow, OWN, TransientError, some, restoring, literal } from '../servers.js';
-import { ReplicationWorkers } from './workers.js';
+import { BrokenStream, ReplicationWorkers } from './workers.js';
+import { whyCopyFails } from './trial-copy.js';
 import { type Rehearsed, isCurrent, rehearse } from '../schema/rehearsal.js';
 import { PgcmError, hasCode } from '../../../domain/errors.js';
 import { subscriptionAddress } from '../source/addresses.js';
@@ -18,6 +19,8 @@ import {
   unsubscribe,
   unpublish,
   createSlot,
+  dropSlot,
+  stopSubscription,
   subscribe,
   applyOptions,
   subscribedPublications,
@@ -50,33 +53,65 @@ import { saveDroppedTables, recordBroughtTables } from './dropped.js';
 const MAX_PASSES = 5;
 
 export class DatabaseCopy {
-  /** Set if it has dropped a database of that name. */
-  dropped: DropDatabasePermit | undefined;
+  #dropped: DropDatabasePermit | undefined;
   readonly #task: ImportTask;
   readonly #flow: Flow;
   readonly #databases: readonly string[];
   readonly #workers: ReplicationWorkers;
   #rehearsed: Rehearsed;
 
-  /** @param databases all databases of the import */
-  constructor(task: ImportTask, flow: Flow, databases: readonly string[], rehearsed: Rehearsed) {
+  /**
+   * @param databases all databases of the import
+   * @param yields how often the import has ended a session of its own for the application
+   */
+  constructor(
+    task: ImportTask,
+    flow: Flow,
+    databases: readonly string[],
+    rehearsed: Rehearsed,
+    yields: () => number,
+  ) {
     this.#task = task;
     this.#flow = flow;
     this.#databases = databases;
-    this.#workers = new ReplicationWorkers(task, flow);
+    this.#workers = new ReplicationWorkers(task, flow, yields);
     this.#rehearsed = rehearsed;
   }
 
-  async run(): Promise<void> {
+  /** @returns the permit with which it has dropped a database of that name, if it has */
+  async run(): Promise<DropDatabasePermit | undefined> {
+    const [task, flow] = [this.#task, this.#flow];
+    try {
+      await this.#copy();
+    } catch (error) {
+      if (!(error instanceof BrokenStream)) throw error;
+      await task.say(`${error.message}. So the whole database is copied again`);
+      await persisting(task, async () => {
+        await stopSubscription(flow, task.signal);
+        await dropSlot(flow, task.signal);
+      });
+      this.#workers.failures.clear();
+      await this.#copy();
+    }
+    return this.#dropped;
+  }
+
+  async #copy(): Promise<void> {
     const { database, from } = this.#flow;
     await persisting(this.#task, () => this.#subscribe());
     for (let pass = 1; !(await persisting(this.#task, () => this.#tryPass())); pass += 1) {
       for (const [name, errors] of this.#workers.failures)
-        if (errors.length > 1)
+        if (errors.length > 1) {
+          await this.#task.progress(`pgcm knows why ${name} cannot be copied`);
+          const cause =
+            errors.at(-1) ??
+            (await whyCopyFails(this.#flow, name)) ??
+            "its worker fails again and again. See PostgreSQL's log on both sides";
           throw new PgcmError(
             'unavailable',
-            `database ${database}: the cluster cannot take the rows of ${name}: ${errors.at(-1) ?? ''}`,
+            `database ${database}: the cluster cannot take the rows of ${name}: ${cause}`,
           );
+        }
       if (pass === MAX_PASSES)
         throw new PgcmError(
           'unavailable',
@@ -110,7 +145,7 @@ export class DatabaseCopy {
     }
     const permit = mayDropDatabase(database, found, await this.#evidence());
     if (permit !== undefined) await dropDatabase(cluster, permit);
-    this.dropped ??= permit;
+    this.#dropped ??= permit;
     await createDatabase(task, database);
     await task.progress('the transactions that are open on the source have ended');
     await publish(flow, []);
@@ -131,6 +166,7 @@ export class DatabaseCopy {
     } catch (error) {
       if (
         error instanceof TransientError ||
+        error instanceof BrokenStream ||
         hasCode(error, 'refused', 'timed-out') ||
         !(await hasSlot(this.#flow))
       )
@@ -157,6 +193,7 @@ export class DatabaseCopy {
     if ((await this.#missingTables()).length > 0) return false;
     await this.#complete(steps);
     await this.#workers.untilApplied();
+    await withdraw(flow);
     if (
       (await this.#missingTables()).length > 0 ||
       !(await isCurrent(source, database, this.#rehearsed.schema))

@@ -1,11 +1,13 @@
+import { join } from 'node:path';
 import { env } from 'node:process';
+import { FOR_HOST, Room } from '../../../adapters/postgres/disk/room.js';
 import { programOf, reasonIn } from '../../../adapters/postgres/process/programs.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { SESSION_OPTIONS } from '../../../domain/routing/session-settings.js';
 import { exec, WHILE_ADVANCING } from '../../../util/exec.js';
 import { createRecords } from '../records.js';
 import { TABLES } from '../schema/catalog.js';
-import { ident, OWN } from '../servers.js';
+import { ident, OWN, some } from '../servers.js';
 import { conninfo } from '../source/addresses.js';
 import type { ImportTask } from '../task.js';
 import { sourceTables } from './publications.js';
@@ -25,11 +27,13 @@ interface DroppedTable {
   readonly savedName: string;
   readonly columns: string;
   readonly isForeign: boolean;
+  readonly size: number;
 }
 
 /** A renamed table keeps its OID on the source, and a new table with an old name does not. The application's types become text. */
 const DROPPED = `
   SELECT oid::regclass::text AS name, 'table_' || oid AS "savedSchema", relname AS "savedName", relid IS NULL AS "isForeign",
+    pg_table_size(oid)::float8 AS size,
     array_to_string(ARRAY(
       SELECT format('%I %s', attname, CASE WHEN atttypid < 10000 AND typname !~ '^_?reg' THEN format_type(atttypid, atttypmod) ELSE 'text' END)
       FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE attrelid = c.oid AND attnum > 0 ORDER BY attnum), ', ') AS columns
@@ -52,8 +56,43 @@ export async function saveDroppedTables(task: ImportTask, database: string): Pro
     onSource.map(({ oid }) => oid),
     onSource.map(({ name }) => name),
   );
-  for (const table of dropped)
-    if (await cluster.has(database, `ONLY ${table.name}`)) await save(task, database, table);
+  const filled: DroppedTable[] = [];
+  for (const table of dropped) if (await cluster.has(database, `ONLY ${table.name}`)) filled.push(table);
+  if (filled.length > 0) await requireRoom(task, database, filled);
+  for (const table of filled) await save(task, database, table);
+}
+
+/** What an earlier attempt has saved is replaced, so it needs no more room. */
+const SAVED_SIZE = `SELECT sum(pg_table_size(oid))::float8 FROM pg_class WHERE relkind = 'r' AND relnamespace::regnamespace::text = ANY ($1)`;
+
+/** Until the copy is dropped, the disk has these rows twice, and their WAL. */
+async function requireRoom(
+  task: ImportTask,
+  database: string,
+  tables: readonly DroppedTable[],
+): Promise<void> {
+  const { cluster, options } = task;
+  const size = tables.reduce((sum, table) => sum + table.size, 0);
+  const saved = (await hasDroppedDatabase(task))
+    ? await cluster.value<number>(
+        DROPPED_DATABASE,
+        SAVED_SIZE,
+        tables.map(({ savedSchema }) => savedSchema),
+      )
+    : 0;
+  const mostWal = await cluster.value<number>(
+    database,
+    `SELECT pg_size_bytes(current_setting('max_wal_size'))::float8`,
+  );
+  const lack = await new Room('saving them', options.member, FOR_HOST).lack([
+    [options.dataDirectory, Math.max(0, size - (saved ?? 0))],
+    [join(options.dataDirectory, 'pg_wal'), Math.min(size, mostWal ?? size)],
+  ]);
+  if (lack !== undefined)
+    throw new PgcmError(
+      'refused',
+      `database ${database}: only the cluster has the rows of ${some(tables.map(({ name }) => name))}, and ${lack}. If nobody needs them, drop these tables in the cluster`,
+    );
 }
 
 async function save(task: ImportTask, database: string, table: DroppedTable): Promise<void> {

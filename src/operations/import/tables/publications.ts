@@ -4,11 +4,12 @@ import { COLUMNS_VERSION, TABLES, NO_IDENTITY } from '../schema/catalog.js';
 import { PgcmError } from '../../../domain/errors.js';
 
 /**
- * On the source, each table has a publication of its own. PostgreSQL decodes a change with the publications as they were
+ * Each table has a publication of its own. PostgreSQL decodes a change with the publications as they were
  * at that time, so taking a table out of one does not get a subscriber past the changes that it cannot apply. Leaving
  * out a whole publication does, and costs no other table anything.
  *
- * The publication pgcm_import always exists too. It has all tables on the way back, and in an import of release 0.3.0.
+ * The publication pgcm_import always exists too. It has the tables that an administrator adds for the way back. It has all
+ * tables in an import of release 0.3.0, and on a way back that 0.4.0 has prepared.
  */
 
 export interface SourceTable {
@@ -31,6 +32,13 @@ export const sourceTables = (source: ImportServer, database: string): Promise<re
 
 export const publicationsOn = (server: ImportServer, database: string): Promise<readonly string[]> =>
   server.list(database, 'SELECT pubname FROM pg_publication WHERE pubname ~ $1', OWN_PUBLICATIONS);
+
+/** The others have lost their table, and so some of its changes: see identity.ts. */
+export const filledPublications = ({ database, from }: Flow): Promise<readonly string[]> =>
+  from.list(
+    database,
+    'SELECT pubname FROM pg_publication WHERE oid IN (SELECT prpubid FROM pg_publication_rel)',
+  );
 
 /** The tables in the publication pgcm_import. */
 export const sharedTables = ({ database, from }: Flow): Promise<readonly string[]> =>
@@ -55,11 +63,13 @@ export async function publish(flow: Flow, tables: readonly SourceTable[]): Promi
     );
   const existing = new Set(await publicationsOn(from, database));
   if (!existing.has(OWN)) await from.rows(database, `CREATE PUBLICATION ${OWN}`);
+  const filled = new Set(await filledPublications(flow));
   for (const { name, publication } of tables) {
-    const statement =
-      from.side === 'source' ? `CREATE PUBLICATION ${publication} FOR` : `ALTER PUBLICATION ${OWN} ADD`;
+    const statement = existing.has(publication)
+      ? `ALTER PUBLICATION ${publication} ADD`
+      : `CREATE PUBLICATION ${publication} FOR`;
     // Replication begins only after a later commit has been flushed.
-    if (!existing.has(publication))
+    if (!filled.has(publication))
       await from.rows(database, `SET LOCAL synchronous_commit = off; ${statement} TABLE ONLY ${name}`);
   }
 }

@@ -1,6 +1,7 @@
 import { type Flow, OWN, rejectionOf } from '../servers.js';
 import { subscribedPublications, subscriptionOid, stopSubscription, dropSlot } from '../stream.js';
-import { sourceTables, sharedTables, type SourceTable } from './publications.js';
+import { OBJECT_IN_USE } from './blockage.js';
+import { filledPublications, sourceTables, sharedTables, type SourceTable } from './publications.js';
 import { createRecords } from '../records.js';
 import { until } from '../../../util/time/until.js';
 import { databaseIn } from '../databases.js';
@@ -24,8 +25,8 @@ export const subscribedTables = ({ database, to }: Flow): Promise<readonly Subsc
   );
 
 /**
- * Stops replicating the tables that the source has changed or dropped, those that the cluster has dropped, and the
- * `unwanted` ones. Their rows stay until a copy renews them.
+ * Stops replicating the tables that the source has changed or no longer publishes, those that the cluster has dropped,
+ * and the `unwanted` ones. Their rows stay until a copy renews them.
  * @returns the names of the tables that it has taken out
  */
 export async function withdraw(flow: Flow, unwanted: readonly string[] = []): Promise<readonly string[]> {
@@ -33,8 +34,9 @@ export async function withdraw(flow: Flow, unwanted: readonly string[] = []): Pr
   const before = (await subscribedTables(flow)).map(({ name }) => name);
   const wanted = new Set(before.filter((name) => !unwanted.includes(name)));
   const subscribed = new Set(await subscribedPublications(flow));
+  const filled = new Set(await filledPublications(flow));
   const kept = (await sourceTables(from, database)).filter(
-    ({ name, publication }) => wanted.has(name) && subscribed.has(publication),
+    ({ name, publication }) => wanted.has(name) && subscribed.has(publication) && filled.has(publication),
   );
   const shared = await sharedTables(flow);
   for (const name of shared)
@@ -48,8 +50,6 @@ export async function withdraw(flow: Flow, unwanted: readonly string[] = []): Pr
   }
   return withdrawn;
 }
-
-const OBJECT_IN_USE = '55006';
 
 /**
  * Before PostgreSQL 18, decoding fails for good at a change that is older than one of the publications. So no other

@@ -1,20 +1,38 @@
 import { type WorkerError, workerErrors } from '../../../adapters/postgres/process/log-reasons.js';
 import { type SubscribedTable, withdraw, subscribedTables } from './subscribed.js';
-import type { Milliseconds } from '../../../domain/time.js';
 import type { ImportTask } from '../task.js';
-import { type Flow, RECONNECT_LIMIT, some, OWN } from '../servers.js';
+import { type Flow, LOGIN_LIMIT, RECONNECT_LIMIT, some, OWN } from '../servers.js';
 import { markPosition, hasApplied, subscriptionOid, hasSlot } from '../stream.js';
 import { whileAdvancing, Stalled } from '../../../util/time/advancing.js';
 import { StartupLog } from '../../../adapters/postgres/process/startup-log.js';
 import { until } from '../../../util/time/until.js';
-import { PgcmError } from '../../../domain/errors.js';
+import { describeError, PgcmError } from '../../../domain/errors.js';
 import { addEnumValues } from '../schema/outdated.js';
 import { TABLES } from '../schema/catalog.js';
+import { FOR_HOST, Room } from '../../../adapters/postgres/disk/room.js';
+import { monotonic } from '../../../util/time/clock.js';
+import { runWithDeadline } from '../../../util/time/deadline.js';
+import { blockageOf } from './blockage.js';
+import { errorCount, FailureStreak, LOOK_INTERVAL, sightCopies, sightStream } from './failures.js';
+import { sourceTables } from './publications.js';
 
 /**
- * Waits for PostgreSQL's replication workers. They repeat a failed step forever, and tell only the server's log why. A
- * table at which they fail is withdrawn, so that the other tables go on.
+ * Waits for PostgreSQL's replication workers. A table at which they keep failing is withdrawn, so that the other tables go
+ * on. Where pgcm can read the server's log, that names the table sooner, and in PostgreSQL's own words.
  */
+
+/** Leaving out a table does not get the stream any further. */
+export class BrokenStream extends PgcmError {
+  constructor(database: string, cause: string) {
+    super('unavailable', `database ${database}: ${cause}`);
+  }
+}
+
+interface FailedTable {
+  readonly name: string;
+  /** Undefined if its copy has failed for a reason that is not known yet. */
+  readonly message?: string;
+}
 
 /** These are no fault of a table: the network, a full disk, or a session that pgcm has ended. */
 const CIRCUMSTANCES = /^(could not (?!identify)|terminating|canceling|deadlock|out of memory)/;
@@ -44,16 +62,27 @@ const ACTIVITY = `
      WHERE backend_start < now() - interval '30 s' AND (w.relid IS NOT NULL OR NOT $2
        OR 's' IN (SELECT srsubstate FROM pg_subscription_rel))) AS at`;
 
-const LOOK_INTERVAL: Milliseconds = 2_000;
+const NO_FREE_SLOT = `pg_replication_slots HAVING count(*) >= current_setting('max_replication_slots')::int`;
+
+/** Each table that is being copied takes an origin. This has a row if one of them has got none, and none is left. */
+const NO_FREE_ORIGIN = `pg_subscription_rel WHERE srsubstate = 'd'
+  AND format('pg_%s_%s', srsubid, srrelid) NOT IN (SELECT external_id FROM pg_replication_origin_status WHERE external_id IS NOT NULL)
+  AND (SELECT count(*) FROM pg_replication_origin_status)
+    >= coalesce(current_setting('max_active_replication_origins', true), current_setting('max_replication_slots'))::int`;
 
 export class ReplicationWorkers {
   /** The tables that were withdrawn, each with the errors that it has had. */
-  readonly failures = new Map<string, readonly string[]>();
+  readonly failures = new Map<string, readonly FailedTable['message'][]>();
   readonly #task: ImportTask;
   readonly #flow: Flow;
+  readonly #yields: () => number;
+  /** By the name of the table that is being copied. '' is the stream of changes. */
+  readonly #streaks = new Map<string, FailureStreak>();
   #lastError = '';
+  #isReadingSlot = false;
 
-  constructor(task: ImportTask, flow: Flow) {
+  constructor(task: ImportTask, flow: Flow, yields: () => number) {
+    this.#yields = yields;
     this.#task = task;
     this.#flow = flow;
   }
@@ -92,7 +121,10 @@ export class ReplicationWorkers {
     const what = `database ${database}: ${isCopying ? 'copying the tables' : 'applying the changes'} of ${from.title}`;
     const subscription = await subscriptionOid(this.#flow);
     const gauge = async (): Promise<string> =>
-      JSON.stringify(await to.rows(database, ACTIVITY, subscription, isCopying));
+      JSON.stringify(
+        this.#isReadingSlot ? monotonic() : await to.rows(database, ACTIVITY, subscription, isCopying),
+      );
+    this.#streaks.clear();
     try {
       await whileAdvancing({ what, gauge, stall: RECONNECT_LIMIT }, signal, async (on) => {
         for (
@@ -102,19 +134,45 @@ export class ReplicationWorkers {
           const earlier = log;
           log = await StartupLog.begin(options);
           // The errors from before a remedy say nothing about the time after it.
-          if (await this.#remedy(workerErrors(await earlier.text()), subscription))
+          if (await this.#remedy(workerErrors(await earlier.text()), subscription)) {
             log = await StartupLog.begin(options);
+            this.#streaks.clear();
+          }
           if (isCopying) await this.#showProgress();
         }
       });
     } catch (error) {
       if (!(error instanceof Stalled)) throw error;
-      const reason = this.#lastError && `. The last error was: ${this.#lastError}`;
-      throw new PgcmError(
-        'timed-out',
-        `${error.message}${reason}. See ${options.logFile} on ${options.member}`,
-      );
+      const reasons = [
+        error.message,
+        this.#lastError && `The last error was: ${this.#lastError}`,
+        await this.#shortage(isCopying),
+        `See ${options.logFile} on ${options.member}`,
+      ];
+      throw new PgcmError('timed-out', reasons.filter(Boolean).join('. '));
     }
+  }
+
+  /** What keeps the workers from beginning, or ''. The source may not answer at all, so this has a limit. */
+  async #shortage(isCopying: boolean): Promise<string> {
+    const { database, from } = this.#flow;
+    const ask = async (): Promise<string> =>
+      (await this.#hindrance()) ||
+      (isCopying && (await from.has(database, NO_FREE_SLOT))
+        ? 'The source has no free slot. Raise max_replication_slots there'
+        : '');
+    return runWithDeadline(from.title, LOGIN_LIMIT, this.#task.signal, ask).catch(describeError);
+  }
+
+  /** What makes a worker fail whatever its table is, and may pass. Otherwise ''. */
+  async #hindrance(): Promise<string> {
+    const { database, from, to } = this.#flow;
+    if (await to.has(database, NO_FREE_ORIGIN))
+      return 'The cluster has no free replication origin. With pgcm config set, raise max_replication_slots, or max_active_replication_origins since PostgreSQL 18';
+    return from.tryReplication(database).then(
+      () => '',
+      (error: unknown) => `Replication is refused by ${describeError(error)}`,
+    );
   }
 
   /** @returns whether it has changed anything */
@@ -130,12 +188,15 @@ export class ReplicationWorkers {
     const changed = await withdraw(flow);
     if (changed.length > 0)
       await this.#task.say(`the source has changed these tables of ${database} meanwhile: ${some(changed)}`);
-    if (changed.length > 0 || errors.length === 0) return changed.length > 0;
+    if (changed.length > 0) return true;
+    const failing = await this.#failingWorkers();
+    if (errors.length === 0 && failing.length === 0) return false;
     if (await addEnumValues(this.#task, database)) return true;
-    const failed = (await subscribedTables(flow)).flatMap((table) => {
+    const logged = (await subscribedTables(flow)).flatMap((table) => {
       const error = errors.find((one) => isAbout(one, subscription, table));
       return error === undefined ? [] : { name: table.name, message: error.message };
     });
+    const failed: readonly FailedTable[] = logged.length > 0 ? logged : await this.#tablesBehind(failing);
     if (failed.length === 0) return false;
     await withdraw(
       flow,
@@ -143,9 +204,51 @@ export class ReplicationWorkers {
     );
     for (const { name, message } of failed) {
       this.failures.set(name, [...(this.failures.get(name) ?? []), message]);
-      await this.#task.say(`the replication of ${name} in ${database} has failed: ${message}`);
+      await this.#task.say(
+        `the replication of ${name} in ${database} has failed: ${message ?? 'its copy does not get through'}`,
+      );
     }
     return true;
+  }
+
+  /** @returns the keys of the streaks that have become too long */
+  async #failingWorkers(): Promise<readonly string[]> {
+    const sightings = new Map([['', await sightStream(this.#flow)]]);
+    // A copy that has yielded has not failed.
+    for (const [name, one] of await sightCopies(this.#flow))
+      sightings.set(name, { ...one, place: `${one.place ?? ''} ${this.#yields()}` });
+    return [...sightings].flatMap(([key, sighting]) => {
+      const streak = this.#streaks.get(key) ?? new FailureStreak();
+      this.#streaks.set(key, streak);
+      return streak.see(sighting) ? key : [];
+    });
+  }
+
+  async #tablesBehind(failing: readonly string[]): Promise<readonly FailedTable[]> {
+    const { options } = this.#task;
+    if (failing.length === 0) return [];
+    await new Room('the import', options.member, FOR_HOST).require([[options.dataDirectory, 0]]);
+    for (const key of failing) this.#streaks.delete(key);
+    // The errors of the stream are counted only once it has begun. Any other worker may just have failed to connect.
+    const isCounted = failing.includes('') && (await errorCount(this.#flow, 'apply')) !== undefined;
+    if (!isCounted && (await this.#hindrance()) !== '') return [];
+    return failing.includes('') ? this.#blockingTables() : failing.map((name) => ({ name }));
+  }
+
+  async #blockingTables(): Promise<readonly FailedTable[]> {
+    const flow = this.#flow;
+    const { database, from } = flow;
+    this.#isReadingSlot = true;
+    const blockage = await blockageOf(flow, this.#task.signal).finally(() => (this.#isReadingSlot = false));
+    if (blockage === undefined) return [];
+    const subscribed = new Set((await subscribedTables(flow)).map(({ name }) => name));
+    const tables = (await sourceTables(from, database)).filter(
+      ({ oid, name }) => blockage.tables.includes(oid) && subscribed.has(name),
+    );
+    // The source may have renamed or dropped the table just now.
+    if (tables.length === 0 && (await withdraw(flow)).length === 0)
+      throw new BrokenStream(database, blockage.cause);
+    return tables.map(({ name }) => ({ name, message: blockage.cause }));
   }
 
   async #showProgress(): Promise<void> {

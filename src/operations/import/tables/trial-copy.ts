@@ -1,0 +1,51 @@
+import type { Milliseconds } from '../../../domain/time.js';
+import { monotonic } from '../../../util/time/clock.js';
+import { type Flow, rejectionOf } from '../servers.js';
+
+/** PostgreSQL tells only its log why it cannot copy a table. So pgcm tries the same, in a transaction that never commits. */
+
+const LIMIT: Milliseconds = 120_000;
+
+/** These bound pgcm's memory. Larger rows are not tried. */
+const [ROWS_AT_ONCE, MAX_ROW_BYTES] = [500, 128 * 1_024];
+
+const COLUMNS = `SELECT string_agg(quote_ident(attname), ',' ORDER BY attnum) FROM pg_attribute
+  WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped`;
+
+/** Since PostgreSQL 16, a worker usually acts as the owner of the table. */
+const AS_WORKER = `SELECT set_config('role', pg_get_userbyid(relowner), true) FROM pg_class, pg_subscription s JOIN pg_database d ON d.oid = subdbid
+  WHERE pg_class.oid = $1::regclass AND datname = current_database() AND to_jsonb(s) ->> 'subrunasowner' = 'false'`;
+
+/** @param table is no longer subscribed @returns the error of either side, if there is one */
+export async function whyCopyFails(flow: Flow, table: string): Promise<string | undefined> {
+  const [from, to] = [flow.from.fork(), flow.to.fork()];
+  try {
+    return (await rejectionOf(tryCopy({ ...flow, from, to }, table)))?.message;
+  } finally {
+    from.close();
+    to.close();
+  }
+}
+
+async function tryCopy({ database, from, to }: Flow, table: string): Promise<void> {
+  // Then the copy has worked, and a later change has failed.
+  if (await to.has(database, `ONLY ${table}`)) return;
+  const all = (await to.value(database, COLUMNS, table)) ?? '';
+  const written = (await to.value(database, `${COLUMNS} AND attgenerated = ''`, table)) ?? '';
+  await to.rows(database, 'BEGIN');
+  await to.rows(database, AS_WORKER, table);
+  await from.rows(
+    database,
+    `BEGIN; DECLARE trial CURSOR FOR SELECT line FROM (SELECT ROW(${all})::text AS line FROM ONLY ${table}) t
+     WHERE octet_length(line) <= ${MAX_ROW_BYTES}`,
+  );
+  for (const end = monotonic() + LIMIT; monotonic() < end;) {
+    const rows = await from.list(database, `FETCH ${ROWS_AT_ONCE} FROM trial`);
+    if (rows.length === 0) return;
+    await to.rows(
+      database,
+      `INSERT INTO ${table} (${written}) OVERRIDING SYSTEM VALUE SELECT ${written} FROM unnest($1::${table}[])`,
+      rows,
+    );
+  }
+}

@@ -1,6 +1,7 @@
+import { describeError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
-import { type Flow, rejectionOf } from '../servers.js';
+import type { Flow } from '../servers.js';
 
 /** PostgreSQL tells only its log why it cannot copy a table. So pgcm tries the same, in a transaction that never commits. */
 
@@ -20,7 +21,7 @@ const AS_WORKER = `SELECT set_config('role', pg_get_userbyid(relowner), true) FR
 export async function whyCopyFails(flow: Flow, table: string): Promise<string | undefined> {
   const [from, to] = [flow.from.fork(), flow.to.fork()];
   try {
-    return (await rejectionOf(tryCopy({ ...flow, from, to }, table)))?.message;
+    return await tryCopy({ ...flow, from, to }, table).then(() => undefined, describeError);
   } finally {
     from.close();
     to.close();

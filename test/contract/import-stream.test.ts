@@ -54,8 +54,11 @@ describe('the stream of an import, where PostgreSQL logs nothing', () => {
     pair.psql(Object.values(LOSSES).join(';'));
     for (const name of names) assert.throws(() => pair.psql(`DELETE FROM ${name}`), /replica identity/);
     const locker = await pair.source.connect('shop');
-    await locker.query('BEGIN; LOCK key_gone, notes');
-    const trouble = await pair.trouble().finally(() => locker.end());
+    await locker.query('BEGIN; LOCK key_gone, notes; INSERT INTO notes VALUES (-1)');
+    const trouble = await pair.trouble();
+    await locker
+      .query('INSERT INTO notes VALUES (-2); DELETE FROM key_gone; COMMIT')
+      .finally(() => locker.end());
     assert.ok(trouble?.includes(`replica identity on the source: ${names.join(', ')}.`), trouble);
     for (const name of names) pair.psql(`DELETE FROM ${name}`);
     pair.psql('INSERT INTO orders VALUES (2)');
@@ -112,10 +115,10 @@ describe('the stream of an import, where PostgreSQL logs nothing', () => {
       INSERT INTO bad (note) VALUES ('a "b", c'); CREATE OR REPLACE FUNCTION passes() RETURNS bool LANGUAGE sql AS 'SELECT false'`);
     assert.match(
       await pair.run('copy'),
-      /^stopped.*rows of public\.bad: .*violates check constraint "bad_id_check"/,
+      /^stopped.*rows of public\.bad: .*violates check constraint "bad_check"/,
     );
     assert.equal(await pair.ask('source', 'SELECT count(*) FROM pg_replication_slots'), '1');
-    pair.psql('ALTER TABLE bad DROP CONSTRAINT bad_id_check');
+    pair.psql('ALTER TABLE bad DROP CONSTRAINT bad_check');
     assert.equal(brought(await copy()), 'public.bad');
   });
 

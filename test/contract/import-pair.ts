@@ -55,6 +55,8 @@ export class ImportPair {
   state: ImportState | undefined;
   databases = ['shop'];
   hashes: ImportAccess['hashes'] = [['app', scramHash('app')]];
+  /** Replaces the login without TLS. */
+  login: Pick<ImportAccess, 'source' | 'password'> | undefined;
   /** Of the last check with the flag sql. */
   script = '';
   /** Runs when the clients are about to be paused. */
@@ -142,7 +144,15 @@ export class ImportPair {
         return { state: (this.state = { ...this.state, ...change } as ImportState), route: 0n };
       },
       access: () =>
-        Promise.resolve({ source, password: 'x', databases, hashes, obstacles: [], rejected: [] }),
+        Promise.resolve({
+          source,
+          password: 'x',
+          databases,
+          hashes,
+          obstacles: [],
+          rejected: [],
+          ...this.login,
+        }),
       forgetAccess: () => Promise.resolve(),
       proxies: () => Promise.resolve([{ importError: '', knowsSourceNames: true } as ProxyState]),
     };

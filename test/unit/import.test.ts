@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { importRecord, importSource } from '../../src/adapters/etcd/stores/operations/import-records.js';
 import { withDetour } from '../../src/adapters/pgbouncer/detour.js';
 import { settingsOf } from '../../src/adapters/pgbouncer/endpoints/derive.js';
 import { leadsTo } from '../../src/adapters/pgbouncer/ini.js';
@@ -51,6 +52,29 @@ describe('the source of an import', () => {
     ]) {
       const { tls, caFile, password } = parseSource(`postgres://${rest}`);
       assert.deepEqual([tls, caFile, password], expected, rest);
+    }
+  });
+
+  it('keeps the checks that a URI asks for, and names those that it does not use', () => {
+    for (const [query, ...expected] of [
+      ['ssl=true', true, undefined, ''],
+      ['ssl&channelBinding=require', true, 'require', ''],
+      ['ssl=true&sslmode=require&channel_binding=require', undefined, 'require', 'ssl'],
+      ['ssl=true&sslrootcert=/ca', undefined, undefined, ''],
+      ['ssl=false&channel_binding=prefer', undefined, undefined, 'ssl,channel_binding'],
+    ] as const) {
+      const { impliesCheck, binding, ignored } = parseSource(`jdbc:postgresql://h/db?user=a&${query}`);
+      assert.deepEqual([impliesCheck, binding, ignored.join()], expected, query);
+    }
+  });
+
+  it('is stored with and without channel binding', () => {
+    for (const source of [STATE.source, { ...STATE.source, binding: 'require' } as const]) {
+      assert.deepEqual(importSource.parse(source), source);
+      assert.deepEqual(
+        importRecord.parse(Buffer.from(importRecord.stored({ ...STATE, source })), '').source,
+        source,
+      );
     }
   });
 

@@ -22,6 +22,8 @@ export interface ImportSource {
   readonly tls: (typeof sourceTlsModes)[number];
   /** The certificates of its CA, or ''. */
   readonly authority: string;
+  /** As channel_binding. */
+  readonly binding?: 'require' | undefined;
 }
 
 /** What the command has given. Application hosts cannot read it. */

@@ -18,7 +18,13 @@ interface Capacity {
   /** How many more databases it can send, and receive. */
   readonly sends: number;
   readonly receives: number;
+  /** Like `sends`, but it also counts the senders that have no slot, which may be gone soon. */
+  readonly sendsNow: number;
+  /** How many tables one of its subscriptions copies at once. */
+  readonly syncWorkers: number;
 }
+
+const OTHERS_SLOTS = `(SELECT count(*)::int FROM pg_replication_slots WHERE slot_name !~ '^(${OWN}|pg_[0-9]+_sync_)')`;
 
 const CAPACITY = `
   SELECT current_setting('wal_level') = 'logical' AS "isLogical", pg_is_in_recovery() AS "isStandby",
@@ -27,7 +33,11 @@ const CAPACITY = `
     strpos(current_setting('synchronous_standby_names'), '*') > 0 AS "waitsForAny",
     (SELECT regexp_replace(reset_val, '^(Etc/)?(UTC|GMT)$', 'UTC') FROM pg_settings WHERE name = 'TimeZone') AS zone,
     least(current_setting('max_replication_slots')::int, current_setting('max_wal_senders')::int)
-      - (SELECT count(*)::int FROM pg_replication_slots WHERE slot_name !~ '^(${OWN}|pg_[0-9]+_sync_)') AS sends,
+      - ${OTHERS_SLOTS} AS sends,
+    least(current_setting('max_replication_slots')::int, current_setting('max_wal_senders')::int
+      - (SELECT count(*)::int FROM pg_stat_replication WHERE application_name !~ '^pgcm.import'
+         AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = pid))) - ${OTHERS_SLOTS} AS "sendsNow",
+    current_setting('max_sync_workers_per_subscription')::int AS "syncWorkers",
     least(current_setting('max_logical_replication_workers')::int, current_setting('max_worker_processes')::int - 1,
           coalesce(current_setting('max_active_replication_origins', true), current_setting('max_replication_slots'))::int)
       - (SELECT count(subname)::int FROM pg_subscription WHERE subname <> '${OWN}') AS receives`;
@@ -48,6 +58,35 @@ export const hasSpareWorker = async (
   databases: readonly string[],
 ): Promise<boolean> =>
   (await cluster.rows<Capacity>('postgres', CAPACITY)).some(({ receives }) => receives > databases.length);
+
+/** Each database takes a slot, and so does each table while it is copied. */
+function slotsForTables(
+  theirs: Capacity,
+  ours: Capacity,
+  databases: number,
+): Record<'free' | 'wanted', number> {
+  return {
+    free: Math.max(1, theirs.sendsNow - databases),
+    wanted: Math.min(ours.syncWorkers, ours.receives - 1),
+  };
+}
+
+/**
+ * PostgreSQL starts a worker for a table whether or not the source has a slot for it. So if slots are short, the
+ * subscription gets only as many tables at a time as there are slots.
+ */
+export async function batchesOf<T>(
+  task: ImportTask,
+  databases: readonly string[],
+  tables: readonly T[],
+): Promise<readonly (readonly T[])[]> {
+  const [theirs, ours] = (await capacitiesOf(task, databases[0] ?? '')) as [Capacity, Capacity];
+  const { free, wanted } = slotsForTables(theirs, ours, databases.length);
+  if (free >= wanted) return [tables];
+  return Array.from({ length: Math.ceil(tables.length / free) }, (_, at) =>
+    tables.slice(at * free, (at + 1) * free),
+  );
+}
 
 const problems = (...found: readonly (ImportProblem | string | false)[]): readonly ImportProblem[] =>
   found.filter((one) => one !== false).map((one) => (typeof one === 'string' ? { text: one } : one));
@@ -98,6 +137,7 @@ export async function checkServers(
   // A table that is being copied takes a slot and a worker of its own.
   const slots = count + 1;
   const workers = Math.max(count, 2);
+  const { free, wanted } = slotsForTables(theirs, ours, count);
   const obstacles = problems(
     addresses.includes(access.source.host) &&
       'the source has the address of a member. Use its host name in the URI',
@@ -116,6 +156,9 @@ export async function checkServers(
   );
   const notes = problems(
     ...(await wayBackObstacles(task, databases)),
+    theirs.sends >= slots &&
+      free < wanted &&
+      `the source has few free slots, so tables are copied ${free} at a time instead of ${wanted}, with a delay for each. For a faster copy, raise ${SENDERS} there by ${count + wanted - theirs.sendsNow}`,
     !theirs.canSignal && {
       text: `a switch can end only the sessions of roles that ${user} is a member of. For the others, run: GRANT pg_signal_backend TO ${user}`,
       statements: [`GRANT pg_signal_backend TO ${user}`],
@@ -126,6 +169,8 @@ export async function checkServers(
       "the source keeps WAL for the import without a limit. pgcm status warns of that, but only max_slot_wal_keep_size protects the source's disk",
     theirs.zone !== ours.zone &&
       `the source has the time zone ${theirs.zone}, and the cluster ${ours.zone}. pgcm copies no settings of the server`,
+    access.source.authority !== '' &&
+      `PgBouncer checks the source only if its template has server_tls_sslmode = verify-full or verify-ca, as after pgcm init`,
     access.source.tls !== 'verify-full' &&
       `PgBouncer has one TLS mode for all servers. While it sends clients to the source, it checks the members' certificates no better than sslmode=${access.source.tls} does`,
   );

@@ -99,12 +99,13 @@ async function applyRules(
       ({ name }) => !skipped.includes(name),
     );
     const statements = rows.flatMap(({ statement }) => statement ?? []);
-    for (const problem of about(
-      rows.map(({ name }) => name),
-      text,
-      remedy,
-    ))
-      problems.push(statements.length === 0 ? problem : { ...problem, statements });
+    const cured = rows.filter(({ statement }) => statement).map(({ name }) => name);
+    // These are a problem of their own, so that the script marks them.
+    const byHand = rows.filter(({ statement }) => !statement).map(({ name }) => name);
+    problems.push(
+      ...about(cured, text, remedy).map((one) => ({ ...one, statements })),
+      ...about(byHand, text, remedy),
+    );
   }
   return problems;
 }

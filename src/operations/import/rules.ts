@@ -21,10 +21,10 @@ const USABLE_KEY = `(SELECT 'USING INDEX ' || quote_ident(i.relname) FROM pg_ind
     AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attnum = ANY (indkey) AND (NOT attnotnull OR attgenerated <> ''))
   ORDER BY indnatts, i.relname LIMIT 1)`;
 
+const FULL_WITHOUT_KEY = `relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate)`;
+
 /** The tables whose rows replication would have to find by all their columns. */
-export const KEYLESS_TABLES =
-  tables(`(relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate))
-  OR (${NO_IDENTITY} AND ${USABLE_KEY} IS NULL)`);
+export const KEYLESS_TABLES = tables(`(${FULL_WITHOUT_KEY}) OR (${NO_IDENTITY} AND ${USABLE_KEY} IS NULL)`);
 
 const READ_TABLES = `(SELECT oid FROM ${TABLES} c UNION SELECT oid FROM ${EXTENSION_TABLES} e)`;
 
@@ -53,26 +53,70 @@ export const privilegeRules = (user: string): readonly SourceRule[] => [
   },
 ];
 
+/**
+ * The source's own publications that have the table `c`, or would have it if it were logged. They can name it, a table
+ * that it is a partition of, or the schema of either. PostgreSQL 14 has no catalog for the schemas, but it has pg_depend.
+ */
+const THEIR_PUBLICATIONS = `pg_publication p WHERE pubname !~ '${OWN_PUBLICATIONS}' AND (puballtables OR EXISTS (
+  SELECT FROM pg_depend entry JOIN pg_depend named USING (classid, objid), pg_class t
+  WHERE entry.refclassid = 'pg_publication'::regclass AND entry.refobjid = p.oid
+    AND t.oid = ANY (c.oid || ARRAY(SELECT relid::oid FROM pg_partition_ancestors(c.oid)))
+    AND (named.refclassid, named.refobjid) IN (('pg_class'::regclass, t.oid), ('pg_namespace'::regclass, t.relnamespace))))`;
+
+/** A plugin such as wal2json reads all tables, without a publication. */
+const IS_DECODED = `EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database() AND plugin <> 'pgoutput')`;
+
+const OTHERS_READ_ROWS = `(${IS_DECODED} OR EXISTS (SELECT FROM ${THEIR_PUBLICATIONS}))`;
+const OTHERS_READ_IDENTITY = `(${IS_DECODED} OR EXISTS (SELECT FROM ${THEIR_PUBLICATIONS} AND (pubupdate OR pubdelete)))`;
+
+const GENERATED = `pg_attribute WHERE attrelid = c.oid AND attgenerated <> ''`;
+const GENERATED_IDENTITY = `EXISTS (SELECT FROM ${GENERATED} AND (relreplident = 'f'
+  OR attnum IN (SELECT unnest(indkey::int2[]) FROM pg_index WHERE indexrelid = pg_get_replica_identity_index(c.oid))))`;
+
+const LACKS_IDENTITY =
+  'publishing these tables would break their updates and deletes, because they have no replica identity';
+const FULL_IS_SLOW =
+  'REPLICA IDENTITY FULL makes changes slow to apply: each updated or deleted row can cost a scan of its table';
+
 export const OBSTACLE_RULES: readonly SourceRule[] = [
   {
-    sql: tables(NO_IDENTITY, `'REPLICA IDENTITY ' || coalesce(${USABLE_KEY}, 'FULL')`),
-    text: 'publishing these tables would break their updates and deletes, because they have no replica identity',
+    sql: tables(`${NO_IDENTITY} AND ${USABLE_KEY} IS NOT NULL`, `'REPLICA IDENTITY ' || ${USABLE_KEY}`),
+    text: LACKS_IDENTITY,
     remedy:
-      'Add a primary key that is not deferrable, or run: ALTER TABLE NAME REPLICA IDENTITY USING INDEX INDEX, or FULL',
+      'Add a primary key that is not deferrable, or run: ALTER TABLE NAME REPLICA IDENTITY USING INDEX INDEX',
   },
   {
     sql: tables(
-      `EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated <> '' AND (relreplident = 'f'
-       OR attnum IN (SELECT unnest(indkey::int2[]) FROM pg_index WHERE indexrelid = pg_get_replica_identity_index(c.oid))))`,
+      `${NO_IDENTITY} AND ${USABLE_KEY} IS NULL`,
+      `CASE WHEN NOT EXISTS (SELECT FROM ${GENERATED}) THEN 'REPLICA IDENTITY FULL' END`,
+    ),
+    text: LACKS_IDENTITY,
+    remedy: `Add a primary key that is not deferrable. Without generated columns, you can also run: ALTER TABLE NAME REPLICA IDENTITY FULL. But ${FULL_IS_SLOW}`,
+  },
+  {
+    sql: tables(
+      `${GENERATED_IDENTITY} AND NOT ${OTHERS_READ_IDENTITY}`,
       `'REPLICA IDENTITY ' || ${USABLE_KEY}`,
     ),
     text: 'the replica identity of these tables has a generated column',
     remedy: 'Use a key without one',
   },
   {
-    sql: tables(`relpersistence = 'u'`, `'SET LOGGED'`),
+    sql: tables(`${GENERATED_IDENTITY} AND ${OTHERS_READ_IDENTITY}`),
+    text: 'the replica identity of these tables has a generated column',
+    remedy:
+      "Use a key without one. But the source's own publications or slots rely on the present identity, so first adapt their row filters, column lists and subscribers",
+  },
+  {
+    sql: tables(`relpersistence = 'u' AND NOT ${OTHERS_READ_ROWS}`, `'SET LOGGED'`),
     text: 'unlogged tables are not replicated',
     remedy: 'Run: ALTER TABLE NAME SET LOGGED. That locks the table while it is rewritten',
+  },
+  {
+    sql: tables(`relpersistence = 'u' AND ${OTHERS_READ_ROWS}`),
+    text: 'unlogged tables are not replicated',
+    remedy:
+      "Once they are logged, the source's own publications or slots send them too, and a subscriber that lacks them stops. Prepare the subscribers, and then run: ALTER TABLE NAME SET LOGGED",
   },
   {
     sql: tables(
@@ -100,7 +144,42 @@ export const OBSTACLE_RULES: readonly SourceRule[] = [
   },
 ];
 
+/** With all types that are built from them. A type such as regclass is copied by name, so it keeps its meaning. */
+const SERVER_TYPES = `(WITH RECURSIVE parts (whole, part) AS (
+    SELECT oid, typbasetype FROM pg_type UNION ALL SELECT oid, typelem FROM pg_type
+    UNION ALL SELECT unnest(ARRAY[rngtypid, rngmultitypid]), rngsubtype FROM pg_range
+    UNION ALL SELECT reltype, atttypid FROM pg_class JOIN pg_attribute ON attrelid = oid AND attnum > 0 WHERE reltype <> 0),
+  found (id) AS (SELECT unnest('{xid,xid8,cid,txid_snapshot,pg_snapshot,pg_lsn,oid,tid}'::regtype[])::oid
+    UNION SELECT whole FROM parts JOIN found ON part = id)
+  SELECT id FROM found)`;
+
+/** A pattern for calls whose results are often stored as plain numbers or text. */
+const SERVER_CALLS = `'[[:<:]](txid_current|pg_current_(xact_id|snapshot|wal_))[a-z_]*"?[[:space:]]*[(]'`;
+
+const OTHER_NUMBERS =
+  'The cluster counts differently, so new values can be lower than stored ones, or repeat them. If the application compares them, convert or clear them at the switch';
+
 export const NOTE_RULES: readonly SourceRule[] = [
+  {
+    sql: `SELECT format('%s.%I', c.oid::regclass, attname) AS name
+      FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 JOIN pg_type t ON t.oid = atttypid
+        LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
+      WHERE c.oid IN (SELECT coalesce(pg_partition_root(oid)::oid, oid) FROM ${READ_TABLES} r)
+        AND (atttypid IN ${SERVER_TYPES} OR coalesce(pg_get_expr(adbin, adrelid), typdefault) ~ ${SERVER_CALLS}) ORDER BY 1`,
+    text: 'these columns store transaction ids, WAL positions, OIDs or row addresses that belong to the source',
+    remedy: OTHER_NUMBERS,
+  },
+  {
+    sql: `SELECT oid::regprocedure::text AS name FROM ${FUNCTIONS} p
+      WHERE coalesce(pg_get_function_sqlbody(oid), prosrc) ~* ${SERVER_CALLS} ORDER BY 1`,
+    text: 'these functions may store transaction ids or WAL positions that belong to the source',
+    remedy: OTHER_NUMBERS,
+  },
+  {
+    sql: tables(FULL_WITHOUT_KEY),
+    text: 'these tables have no key for replication',
+    remedy: `${FULL_IS_SLOW}. If a large one gets updates or deletes, add a primary key`,
+  },
   {
     sql: `SELECT oid::regclass::text AS name FROM pg_class WHERE relkind = 'r' AND oid IN ${ofExtensions('pg_class')}
       AND oid NOT IN (SELECT oid FROM ${EXTENSION_TABLES} e) ORDER BY 1`,

@@ -39,11 +39,11 @@ export const valuesItem = (columns: readonly string[]): string =>
 type ServerLogin = Omit<Login, 'database'>;
 
 export function sourceLogin(
-  { host, port, user, tls, authority }: ImportSource,
+  { host, port, user, tls, authority, binding }: ImportSource,
   password: string,
 ): ServerLogin {
   const ca = authority === '' ? undefined : Buffer.from(authority);
-  return { host, port, user, password, tls: tls === 'disable' ? undefined : { mode: tls, ca } };
+  return { host, port, user, password, tls: tls === 'disable' ? undefined : { mode: tls, ca, binding } };
 }
 
 export const clusterLogin = ({ local }: ServerOptions): ServerLogin => ({ ...local, host: local.socketDir });

@@ -12,12 +12,15 @@ import {
 import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { AbandonedLogins } from './abandoned-logins.js';
+import { requireBinding } from './channel-binding.js';
 
 /** Like sslmode and sslrootcert of libpq. */
 export interface PostgresTls {
   readonly mode: 'require' | 'verify-ca' | 'verify-full';
   /** The trusted CA, in PEM format. Needed for verify-ca and verify-full. */
   readonly ca: Buffer | undefined;
+  /** Like channel_binding of libpq. */
+  readonly binding?: 'require' | undefined;
 }
 
 export interface Login {
@@ -67,6 +70,7 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
   // Always set `ssl`. Otherwise the `pg` library would use PGSSLMODE, even for a unix socket, which has no TLS.
   const isLocal = host.startsWith('/');
   const ssl = !isLocal && tls !== undefined && tlsOptions(tls);
+  const isBound = !isLocal && tls?.binding === 'require';
   const socket = new Socket();
   const client = new Client({
     ...more,
@@ -79,6 +83,7 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
     application_name: APPLICATION,
     ...(mayBePooled ? {} : { options: isLocal ? MEMBER_SESSION_OPTIONS : SESSION_OPTIONS }),
     ssl,
+    ...(isBound && { enableChannelBinding: true }),
     stream: () => socket,
   });
   if (!isLocal && ssl === false) {
@@ -101,6 +106,7 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
   let isLoggedIn = false;
   const closing = new AbortController();
   const what = `PostgreSQL at ${host}, port ${port}`;
+  const checkBinding = isBound ? requireBinding(client, what) : undefined;
   // A lock in one database must not delay the logins to the others.
   const target = `${what} ${database}`;
   const connect = async (limit: Limit = Infinity): Promise<void> => {
@@ -109,6 +115,7 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
         await abandoned.untilFew(target, on);
         if (!on.aborted) await client.connect();
       });
+      checkBinding?.();
     } catch (error) {
       close();
       throw isTlsTrouble(error) ? noTls(login, error) : error;

@@ -2,7 +2,7 @@ import { describeError, PgcmError } from '../../../domain/errors.js';
 import { type ImportAccess, sourceNameOf, parseDatabase } from '../../../domain/operations/import.js';
 import { parseSource } from './uri.js';
 import { readUserText, SMALL_FILE } from '../../../util/files/user-file.js';
-import { readAuthority } from './authority.js';
+import { verifiedSource } from './verification.js';
 import { acceptedPassword, hashOnSource } from './passwords.js';
 
 interface Given {
@@ -16,7 +16,7 @@ interface Given {
 /** Runs in the command, so that the passwords of the applications are never stored. */
 export async function readAccess(given: Given, signal: AbortSignal): Promise<ImportAccess> {
   const uri = parseSource(given.uri);
-  const { host, port, user, tls } = uri;
+  const { user } = uri;
   if (uri.ignored.length > 0)
     given.warn(`the import ignores these parameters of the URI: ${uri.ignored.join(', ')}`);
   if (uri.password !== '')
@@ -29,7 +29,6 @@ export async function readAccess(given: Given, signal: AbortSignal): Promise<Imp
     throw new PgcmError('usage', `--passwords-file must name a file with the line ${user}:PASSWORD`);
   passwords.delete(user);
 
-  const source = { host, port, user, tls, authority: await readAuthority(uri, signal) };
   const named = given.databases.map((word) => sourceNameOf(parseDatabase(word)));
   const databases = [
     ...new Set(
@@ -38,7 +37,9 @@ export async function readAccess(given: Given, signal: AbortSignal): Promise<Imp
         : [uri.database, ...given.databases],
     ),
   ];
-  const first = sourceNameOf(parseDatabase(databases[0] ?? 'postgres'));
+  const [first = 'postgres', ...others] = databases.map((word) => sourceNameOf(parseDatabase(word)));
+  const trial = { password: own[0], databases: [first, ...others], warn: given.warn };
+  const source = await verifiedSource(uri, trial, signal);
   const password = await acceptedPassword(source, first, user, own);
   const hashes: [string, string][] = [];
   const obstacles: string[] = [];

@@ -23,12 +23,21 @@ export async function saveAuthority(folder: string, { authority }: ImportSource)
 }
 
 export function sourceAddress(
-  { host, port, user, tls, authority }: ImportSource,
+  { host, port, user, tls, authority, binding }: ImportSource,
   dbname: string,
   sslrootcert: string,
 ): Record<string, string | number> {
   const limits = { connect_timeout: LOGIN_LIMIT / 1_000, keepalives_idle: LOGIN_LIMIT / 1_000 };
-  return { host, port, user, dbname, sslmode: tls, ...limits, ...(authority !== '' && { sslrootcert }) };
+  return {
+    host,
+    port,
+    user,
+    dbname,
+    sslmode: tls,
+    ...limits,
+    ...(authority !== '' && { sslrootcert }),
+    ...(binding && { channel_binding: binding }),
+  };
 }
 
 export const subscriptionAddress = ({ source, access }: ImportTask, database: string): string =>

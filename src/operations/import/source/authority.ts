@@ -22,6 +22,14 @@ export async function readAuthority(uri: SourceUri, signal: AbortSignal): Promis
   return `${[...new Set(all)].filter((one) => chain.includes(new X509Certificate(one).fingerprint256)).join('\n')}\n`;
 }
 
+/** The CAs of this host that vouch for the source and its name. @throws PgcmError if none does */
+export async function systemAuthority(uri: SourceUri, signal: AbortSignal): Promise<string> {
+  const strict: SourceUri = { ...uri, tls: 'verify-full', caFile: SYSTEM_CAS };
+  const authority = await readAuthority(strict, signal);
+  await chainOf({ ...strict, authority }, systemBundle());
+  return authority;
+}
+
 /** The fingerprints of the source's certificate and of its issuers. The connection ends before the login. */
 async function chainOf(source: ImportSource, path: string): Promise<readonly string[]> {
   const session = newClient({ ...sourceLogin(source, ''), database: 'postgres' });

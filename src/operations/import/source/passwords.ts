@@ -1,4 +1,5 @@
 import { createHash, createHmac, pbkdf2Sync, randomBytes } from 'node:crypto';
+import { UnboundLogin } from '../../../adapters/postgres/client/channel-binding.js';
 import { sqlState } from '../../../adapters/postgres/client/connection.js';
 import { newClient } from '../../../adapters/postgres/client/login.js';
 import { PgcmError } from '../../../domain/errors.js';
@@ -38,14 +39,17 @@ export async function hashOnSource(
 ): Promise<string> {
   const login = { ...sourceLogin(source, password), user, database };
   const session = newClient(login, { connectionTimeoutMillis: LOGIN_LIMIT });
-  const asked = { challenge: '', isScram: true };
+  const asked = { challenge: '', isScram: true, isSasl: false };
   const { connection } = session.client.on('error', () => undefined);
+  connection.on('authenticationSASL', () => (asked.isSasl = true));
   connection.on('authenticationSASLContinue', ({ data }: { data: string }) => (asked.challenge = data));
   for (const method of OTHER_METHODS) connection.on(method, () => (asked.isScram = false));
   try {
     await session.connect();
   } catch (error) {
-    if (!NO_ENTRY.includes(sqlState(error)))
+    // Such a login has sent no password, and has shown the role's method, which is all that it could tell.
+    const hasOtherMethod = error instanceof UnboundLogin && !asked.isSasl;
+    if (!hasOtherMethod && !NO_ENTRY.includes(sqlState(error)))
       throw new PgcmError(
         'refused',
         `the role ${user} cannot log in to the source: ${describeLogin(error)}. Correct or remove its line in --passwords-file`,

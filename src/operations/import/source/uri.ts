@@ -8,6 +8,8 @@ export interface SourceUri extends Omit<ImportSource, 'authority'> {
   readonly password: string;
   /** A path, or SYSTEM_CAS. */
   readonly caFile: string;
+  /** Set for `ssl=true` alone, with which JDBC checks the server's CA and name. */
+  readonly impliesCheck?: true;
   /** The names of the parameters that pgcm does not use. */
   readonly ignored: readonly string[];
 }
@@ -18,7 +20,7 @@ const USED = ['sslmode', 'sslrootcert', 'user', 'password', 'dbname', 'port'];
 
 /** Hosted services print these. Any other name may be a mistyped one that matters. */
 const IGNORED =
-  /^(channel_binding|connect_timeout|application_name|options|ssl|sslnegotiation|gssencmode|target_session_attrs|keepalives\w*|client_encoding|schema|pgbouncer|supa|connection_limit|pool_timeout|uselibpqcompat)$/;
+  /^(channel_binding|channelBinding|connect_timeout|application_name|options|ssl|sslnegotiation|gssencmode|target_session_attrs|keepalives\w*|client_encoding|schema|pgbouncer|supa|connection_limit|pool_timeout|uselibpqcompat)$/;
 
 /** No message quotes the URI, because it may have a password. */
 function wrong(text: string): never {
@@ -43,7 +45,12 @@ export function parseSource(pasted: string): SourceUri {
   const user = given.get('user') ?? unescape(username);
   const number = Number(given.get('port') ?? (port || 5432));
   if (!SOURCE_HOST.test(host) || user === '' || !Number.isInteger(number)) wrong(form);
-  const ignored = [...given.keys()].filter((name) => !USED.includes(name));
+  // As in JDBC, sslmode overrides ssl.
+  const usesSsl = !given.has('sslmode') && /^(true|1|)$/i.test(given.get('ssl') ?? 'false');
+  const caFile = given.get('sslrootcert') ?? '';
+  const bindings = ['channel_binding', 'channelBinding'].filter((name) => given.get(name) === 'require');
+  const used = [...USED, ...(usesSsl ? ['ssl'] : []), ...bindings];
+  const ignored = [...given.keys()].filter((name) => !used.includes(name));
   if (!ignored.every((name) => IGNORED.test(name)))
     wrong(
       `the URI has a parameter that pgcm cannot follow, such as a client certificate. It uses only ${USED.join(', ')}`,
@@ -53,7 +60,9 @@ export function parseSource(pasted: string): SourceUri {
     user,
     ignored,
     port: number,
-    ...tlsOf(given.get('sslmode'), given.get('sslrootcert') ?? ''),
+    ...tlsOf(given.get('sslmode'), caFile),
+    ...(usesSsl && caFile === '' && { impliesCheck: true }),
+    ...(bindings.length > 0 && { binding: 'require' }),
     database: given.get('dbname') ?? unescape(pathname.slice(1)),
     password: given.get('password') ?? unescape(password),
   };

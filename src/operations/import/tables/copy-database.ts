@@ -30,6 +30,7 @@ import { publish, type SourceTable, dropPublications } from './publications.js';
 import { createRecords, differingTables, doubtfulTables, foreignTables } from '../records.js';
 import { proveTables } from './proofs.js';
 import { type CreationSteps, stepsFor, createEntries } from '../schema/create.js';
+import { batchesOf } from '../capacity.js';
 import { describeProblem } from '../problems.js';
 import { copyRoles } from '../rights/roles.js';
 import { dropOutdated } from '../schema/outdated.js';
@@ -238,8 +239,10 @@ export class DatabaseCopy {
     await task.say(
       `bringing ${tables.length} of the ${all.length} tables in ${database}: ${some(tables.map(({ name }) => name))}`,
     );
-    await addTables(flow, tables, applied, task.signal);
-    await this.#workers.untilCopied();
+    for (const batch of await batchesOf(task, this.#databases, tables)) {
+      await addTables(flow, batch, applied, task.signal);
+      await this.#workers.untilCopied();
+    }
   }
 
   async #complete({ indexes, rest }: CreationSteps): Promise<void> {

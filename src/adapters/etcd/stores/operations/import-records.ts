@@ -14,13 +14,20 @@ import { sparse } from '../../../../util/text/wire-object.js';
 
 const database = z.string().regex(IMPORTED_NAME).meta({ description: 'The name of the database.' });
 
-export const importSource = object({
-  host: z.string().regex(SOURCE_HOST).meta({ description: 'Its name or address.' }),
-  port: count('Its port.').max(65_535),
-  user: z.string().meta({ description: 'The role with which pgcm logs in.' }),
-  tls: choice(sourceTlsModes, 'As sslmode.'),
-  authority: z.string().max(MOST_AUTHORITY_BYTES).meta({ description: 'The certificates of its CA.' }),
-});
+export const importSource = sparse(
+  object({
+    host: z.string().regex(SOURCE_HOST).meta({ description: 'Its name or address.' }),
+    port: count('Its port.').max(65_535),
+    user: z.string().meta({ description: 'The role with which pgcm logs in.' }),
+    tls: choice(sourceTlsModes, 'As sslmode.'),
+    authority: z.string().max(MOST_AUTHORITY_BYTES).meta({ description: 'The certificates of its CA.' }),
+    binding: z
+      .enum(['require'])
+      .optional()
+      .meta({ description: 'As channel_binding. Omitted if it is not required.' }),
+  }),
+  'binding',
+);
 
 export const importRecord = new StoredRecord<ImportState>(
   'import',

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, beforeEach, describe, it } from 'node:test';
-import { ImportPair } from './import-pair.js';
+import { ImportPair, stirring } from './import-pair.js';
 import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
@@ -71,7 +71,7 @@ describe('the check of an import, and its script', () => {
     assert.match(await pair.run('check'), /^done[^]*: public.log\. .*slow to apply/);
   });
 
-  it('demands enough slots for the copy', async () => {
+  it('demands enough slots for a copy, which misses no write', async () => {
     for (let at = 0; at < 6; at += 1)
       pair.psql(
         `CREATE TABLE t${at} (id int PRIMARY KEY); INSERT INTO t${at} SELECT generate_series(1, 20000)`,
@@ -81,10 +81,16 @@ describe('the check of an import, and its script', () => {
       `SELECT pg_create_physical_replication_slot('s' || n) FROM generate_series(1, 3) n`,
     );
     assert.match(await pair.run('check'), /^refused.*too few free slots[^\n]* by 1/s);
-    await pair.ask('source', `SELECT pg_drop_replication_slot('s3')`);
+    await pair.ask('source', `ALTER ROLE mover SUPERUSER; SELECT pg_drop_replication_slot('s3')`);
+    const writer = (await pair.source.connect('shop')).on('error', () => undefined);
+    const inserts = [0, 3, 5].map((at) => `INSERT INTO t${at} SELECT max(id) + 1 FROM t${at}`);
+    const writing = assert.rejects(writer.query(stirring(inserts.join(';'))), /terminating/);
     const said = await pair.run('copy');
     assert.equal(/all replication slots are in use/.exec(pair.source.log())?.[0], undefined);
     assert.match(said, /^done.*1 at a time instead of 2/s);
+    assert.doesNotMatch(said, /has failed/);
+    assert.match(await pair.run('switch', 'one-way'), /^done/);
+    await writing;
     pair.assertEqualDumps();
   });
 });

@@ -35,7 +35,7 @@ const CAPACITY = `
     least(current_setting('max_replication_slots')::int, current_setting('max_wal_senders')::int)
       - ${OTHERS_SLOTS} AS sends,
     least(current_setting('max_replication_slots')::int, current_setting('max_wal_senders')::int
-      - (SELECT count(*)::int FROM pg_stat_replication WHERE application_name !~ '^pgcm.import'
+      - (SELECT count(*)::int FROM pg_stat_get_wal_senders() JOIN pg_stat_activity USING (pid) WHERE application_name !~ '^pgcm.import'
          AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = pid))) - ${OTHERS_SLOTS} AS "sendsNow",
     current_setting('max_sync_workers_per_subscription')::int AS "syncWorkers",
     least(current_setting('max_logical_replication_workers')::int, current_setting('max_worker_processes')::int - 1,

@@ -10,7 +10,9 @@ import { renumberedTypes, typesWarning } from './schema/objects.js';
 import { changedPasswords, carryOrName } from './losses.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { RowsDiffer } from './tables/contents.js';
-import { requireSameSchema } from './schema/differences.js';
+import { requireReplicated, requireSameDumps, requireSameSchema } from './schema/differences.js';
+import { adoptSettings } from './schema/adopt-settings.js';
+import { schemaStamp } from './schema/stamps.js';
 import { catchUp, copySequences, isSubscribed, hasSlot } from './stream.js';
 import { proveTables } from './tables/proofs.js';
 import { copyExtensionRows, changedExtensionRows } from './tables/extension-rows.js';
@@ -21,6 +23,8 @@ export class Readiness {
   readonly #databases: readonly string[];
   /** The differences that were named when the command began. The consent covers no later one. */
   readonly #named = new Set<string>();
+  /** For each database, the stamp of its schemas when they were last compared. */
+  readonly #compared = new Map<string, string>();
 
   constructor(task: ImportTask, databases: readonly string[]) {
     this.#task = task;
@@ -39,10 +43,7 @@ export class Readiness {
       const { database, from } = flow;
       await requireFollowing(flow);
       await createRecords(cluster, database);
-      const differences = await yielding(task, from, database, () =>
-        persisting(task, () => this.#differences(flow, () => rehearse(task, database))),
-      );
-      for (const text of differences) this.#named.add(text);
+      for (const text of await this.#allDifferences(flow)) this.#named.add(text);
       const roles = await untouchableIn(from, database);
       if (roles.length > 0)
         problems.push(
@@ -84,9 +85,16 @@ export class Readiness {
     if (first !== undefined) throw first;
   }
 
-  /** Compares the schemas and the rights once more. */
+  /** Compares the schemas, the rights and the settings once more, while the clients work. */
+  async requireNothingNew(flow: Flow): Promise<void> {
+    this.#requireNamed(await this.#allDifferences(flow));
+  }
+
+  /** The same for the pause. It reads the schemas only if one has changed since, which seldom lets the switch go on. */
   async requireSameCatalogs(flow: Flow): Promise<void> {
-    this.#requireNamed(await this.#differences(flow));
+    if ((await schemaStamp(flow)) === this.#compared.get(flow.database)) await requireReplicated(flow);
+    else this.#requireNamed(await this.#schemaDifferences(flow));
+    this.#requireNamed(await this.#carry(flow, false));
   }
 
   /** Copies the data that replication does not carry. */
@@ -96,13 +104,33 @@ export class Readiness {
     else this.#requireNamed(inDatabase(flow, await changedExtensionRows(flow)));
   }
 
-  async #differences(flow: Flow, rehearsing?: () => Promise<Rehearsed>): Promise<readonly string[]> {
+  #allDifferences(flow: Flow): Promise<readonly string[]> {
+    const task = this.#task;
+    const { database, from } = flow;
+    return yielding(task, from, database, () =>
+      persisting(task, async () => [
+        ...(await this.#schemaDifferences(flow, () => rehearse(task, database))),
+        ...(await this.#carry(flow, true)),
+      ]),
+    );
+  }
+
+  async #schemaDifferences(flow: Flow, rehearsing?: () => Promise<Rehearsed>): Promise<readonly string[]> {
+    const stamp = await schemaStamp(flow);
     const ofRestore = await requireSameSchema(flow, rehearsing);
+    const ofDumps = await requireSameDumps(this.#task, flow, rehearsing);
+    this.#compared.set(flow.database, stamp);
     // The applications have worked with the source's form of these objects.
-    return inDatabase(flow, [
-      ...(flow.to.side === 'cluster' ? ofRestore : []),
-      ...(await carryOrName(this.#task, flow, this.#databases)),
-    ]);
+    return inDatabase(flow, [...(flow.to.side === 'cluster' ? ofRestore : []), ...ofDumps]);
+  }
+
+  /** Carries over the rights and the settings. @returns the differences that stay */
+  async #carry(flow: Flow, hasTime: boolean): Promise<readonly string[]> {
+    const task = this.#task;
+    const left = await carryOrName(task, flow, this.#databases);
+    if (flow.to.side === 'cluster' && !task.operation.isDryRun)
+      await adoptSettings(task, flow.database, hasTime);
+    return inDatabase(flow, left);
   }
 
   #requireNamed(differences: readonly string[]): void {

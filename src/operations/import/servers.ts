@@ -23,7 +23,13 @@ export const COPY_AGAIN = 'To bring the cluster up to date, repeat pgcm import c
 export const restoring = (sql: string): string =>
   `SET LOCAL synchronous_commit = off; SET LOCAL check_function_bodies = off; SET LOCAL xmloption = content; ${sql}`;
 
-/** Both sides must print values alike. With row_security off, a policy causes an error instead of hiding rows. */
+/** The `options` of a subscription, with which the sender prints exact values. Since PostgreSQL 15, a worker asks for these itself. */
+export const SENDER_OPTIONS = '-c datestyle=ISO -c intervalstyle=postgres -c extra_float_digits=3';
+
+/**
+ * Both sides must print values alike. To compute anything, see schema/settings.ts. With row_security off, a policy causes
+ * an error instead of hiding rows.
+ */
 const SETTINGS = `SET row_security = off; SET TimeZone = 'UTC'; SET lc_monetary = 'C'; SET synchronous_commit = on;
   SET default_transaction_read_only = off; SET quote_all_identifiers = off; SET client_min_messages = error;`;
 
@@ -240,7 +246,7 @@ export interface Flow {
 
 export const reversed = (flow: Flow): Flow => ({ ...flow, from: flow.to, to: flow.from });
 
-export const serversOf = ({ from, to }: Flow): ImportServers =>
+export const serversOf = ({ from, to }: Pick<Flow, 'from' | 'to'>): ImportServers =>
   from.side === 'source' ? { source: from, cluster: to } : { source: to, cluster: from };
 
 export const onBoth = <T>({ from, to }: Flow, ask: (server: ImportServer) => Promise<T>): Promise<[T, T]> =>

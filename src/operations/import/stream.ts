@@ -8,6 +8,7 @@ import { whileAdvancing, Stalled } from '../../util/time/advancing.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { RELATIONS, ofExtensions, TABLES } from './schema/catalog.js';
+import { resetReceiver } from './schema/adopt-settings.js';
 
 /** The logical replication of one database: publications and a slot on one side, and a subscription on the other. */
 
@@ -89,6 +90,7 @@ export async function setPatience(cluster: ImportServer, isPatient: boolean): Pr
 /** Works without the other side. */
 export async function unsubscribe(flow: Flow): Promise<void> {
   if (!(await isSubscribed(flow))) return;
+  await resetReceiver(flow);
   await flow.to.rows(
     flow.database,
     `ALTER SUBSCRIPTION ${OWN} DISABLE; ALTER SUBSCRIPTION ${OWN} SET (slot_name = NONE); DROP SUBSCRIPTION ${OWN}`,

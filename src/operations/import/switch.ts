@@ -9,11 +9,12 @@ import { conninfo, subscriptionAddress } from './source/addresses.js';
 import { admittedTo, openingOf, shutOut, flushClosed } from './rights/connect-rights.js';
 import type { Unproven } from './tables/contents.js';
 import { scramHash } from './source/passwords.js';
-import { literal, OWN, reversed, some, type Flow, type ImportServer } from './servers.js';
+import { literal, OWN, reversed, SENDER_OPTIONS, some, type Flow, type ImportServer } from './servers.js';
 import { settle, openSide } from './settle.js';
-import { catchUp, drain, subscribe, createSlot, markPosition } from './stream.js';
+import { catchUp, drain, subscribe, createSlot, markPosition, subscriptionOid } from './stream.js';
 import { beginPause, flowsOf, namesIn, type ImportEnding, type ImportTask, persisting } from './task.js';
-import { catalogStamp } from './schema/objects.js';
+import { prepareReceiver } from './schema/adopt-settings.js';
+import { catalogStamp } from './schema/stamps.js';
 import { publish, sourceTables } from './tables/publications.js';
 import { refreshViews } from './tables/views.js';
 import { Readiness } from './readiness.js';
@@ -24,6 +25,7 @@ import { unwatchWrites, unprovenRows, proveRest } from './tables/proofs.js';
 interface Prepared {
   readonly flow: Flow;
   readonly database: ImportedDatabase;
+  readonly isOneWay: boolean;
   /** While this stays the same, so do the schemas, the rights and `unproven`. */
   readonly stamp: string;
   readonly unproven: readonly Unproven[];
@@ -60,12 +62,13 @@ export async function switchTo(
   await task.progress(`the transactions that are open on ${task[side].title} have ended`);
   if (!isOneWay) await prepareReturn(task, flows.map(reversed), side);
   // Hours may have passed since the first table was compared.
+  for (const flow of flows) await readiness.requireNothingNew(flow);
   for (const flow of flows) await readiness.requireEqualRows(flow);
   for (const flow of flows) await unwatchWrites(flow);
   const warm = await Promise.all(flows.map((flow) => warmUp(task, readiness, flow)));
   const databases = await admitted();
   await store.change({ databases }, signal);
-  const prepared = warm.map((one, at) => ({ ...one, database: databases[at] as ImportedDatabase }));
+  const prepared = warm.map((one, at) => ({ ...one, isOneWay, database: databases[at] as ImportedDatabase }));
   const problems = await whilePaused(task, readiness, prepared, side);
 
   for (const server of [task.source, task.cluster]) server.disconnect();
@@ -102,7 +105,9 @@ function changesOnSource(
     return [
       `On the source, the switch refreshes the materialized views, sets the sequences, opens the databases again, and replaces the subscription ${OWN} with publications and a slot`,
     ];
-  const adds = isOneWay ? '' : `adds the subscription ${OWN}, `;
+  const adds = isOneWay
+    ? ''
+    : `adds the subscription ${OWN}, gives its own role the applications' settings, `;
   return [
     `On the source, the switch ${adds}ends all sessions in these databases, makes them read-only, admits only its own role, and drops its slots`,
     ...databases.map((database) => `This would open ${database.name} again: ${openingOf(database)}`),
@@ -116,8 +121,10 @@ async function prepareReturn(task: ImportTask, flows: readonly Flow[], side: Imp
       side === 'cluster' ? await clusterAddress(task) : (name: string) => subscriptionAddress(task, name);
     for (const flow of flows) {
       await publish(flow, await sourceTables(flow.from, flow.database));
+      if (side === 'cluster') await flow.from.rows(flow.database, publishing(''));
       await createSlot(flow);
       await subscribe(flow, addressOf(flow.database));
+      await prepareReceiver(task, flow);
     }
   } catch (error) {
     if (side === 'source') throw error;
@@ -142,7 +149,7 @@ async function clusterAddress({ cluster, addresses }: ImportTask): Promise<(dbna
     target_session_attrs: 'primary',
     connect_timeout: 5,
   };
-  return (dbname) => conninfo({ ...primary, ...tls, dbname, user: OWN, password });
+  return (dbname) => conninfo({ ...primary, ...tls, dbname, user: OWN, password, options: SENDER_OPTIONS });
 }
 
 /** Does the work of the pause once, so that little is left and the caches are filled. */
@@ -150,7 +157,7 @@ async function warmUp(
   { operation, signal }: ImportTask,
   readiness: Readiness,
   flow: Flow,
-): Promise<Omit<Prepared, 'database'>> {
+): Promise<Omit<Prepared, 'database' | 'isOneWay'>> {
   await readiness.handOverUnreplicated(flow);
   const stamp = await catalogStamp(flow);
   await readiness.requireSameCatalogs(flow);
@@ -197,7 +204,7 @@ async function whilePaused(
 
 async function handOver(
   readiness: Readiness,
-  { flow, database, stamp, unproven }: Prepared,
+  { flow, database, isOneWay, stamp, unproven }: Prepared,
   signal: AbortSignal,
 ): Promise<void> {
   await shutOut(flow.from, database, signal);
@@ -209,12 +216,29 @@ async function handOver(
   await proveRest(flow, hasChanged ? await unprovenRows(flow) : unproven);
   await readiness.handOverUnreplicated(flow);
   // The subscription has not waited for the disks. This session has seen its commits, so no crash has lost them since.
-  await flushClosed(flow.to, flow.database);
-  // What has arrived so far must not be sent back.
-  await flow.to.rows(
-    flow.database,
-    'SELECT pg_replication_slot_advance(slot_name, pg_current_wal_flush_lsn()) FROM pg_replication_slots WHERE slot_name = $1',
-    flow.slot,
+  await (isOneWay ? flushClosed(flow.to, flow.database) : flushAndTurn(flow));
+}
+
+const publishing = (actions: string): string => `ALTER PUBLICATION ${OWN} SET (publish = '${actions}')`;
+
+/**
+ * Flushes what has arrived, and makes sure that it is never sent back. Advancing the slot would not do, because a crash
+ * before the next checkpoint takes that back. Both ways below are in the cluster's WAL.
+ */
+async function flushAndTurn(flow: Flow): Promise<void> {
+  const { database, from, to } = flow;
+  if (to.side === 'cluster') {
+    // A change is decoded with the publication as it was at that time, and so far that has published nothing.
+    await to.rows(database, publishing('insert, update, delete, truncate'));
+    return;
+  }
+  // The source has a publication for each table. But in the cluster, pgcm may say where the subscription begins.
+  const [subscription] = await Promise.all([subscriptionOid(reversed(flow)), flushClosed(to, database)]);
+  await from.rows(
+    database,
+    `SELECT pg_replication_origin_advance($1, $2), pg_logical_emit_message(true, '${OWN}', '')`,
+    `pg_${subscription}`,
+    await to.value(database, 'SELECT pg_current_wal_flush_lsn()'),
   );
 }
 

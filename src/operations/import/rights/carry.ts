@@ -1,4 +1,5 @@
-import { type RoleRight, rightsOn } from './statements.js';
+import { type RoleRight, rightsOn, settingRight } from './statements.js';
+import { recordedSettings } from '../schema/settings.js';
 import type { ImportSide } from '../../../domain/operations/import.js';
 import type { ImportTask } from '../task.js';
 import { clusterRoles } from './roles.js';
@@ -55,6 +56,10 @@ export async function compareRights(
     theirs.map(({ role }) => role),
     theirs.map(textOf),
   );
+  // The source has these from its server, and the cluster as settings of the database.
+  const inherited = Object.entries((await recordedSettings(cluster, database))?.source ?? {}).map(
+    ([name, value]) => settingRight(database, name, value),
+  );
   const onlyOn = (
     side: ImportSide,
     rights: readonly RoleRight[],
@@ -69,7 +74,7 @@ export async function compareRights(
     ...onlyOn(
       'cluster',
       ours.filter(({ take }) => take !== null),
-      theirs,
+      [...theirs, ...inherited],
     ),
     ...onlyOn('source', theirs, ours),
   ];

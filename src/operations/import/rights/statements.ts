@@ -88,22 +88,32 @@ async function settingsOn(
   );
   const rights = found.map(({ role, isLocal, setting }): RoleRight => {
     const [, name = '', value = ''] = /^([^=]*)=(.*)$/s.exec(setting) ?? [];
-    const items = LISTS.test(name)
-      ? [...value.matchAll(/"((?:[^"]|"")*)"|[^,\s]+/g)].map(
-          ([plain, quoted]) => quoted?.replaceAll('""', '"') ?? plain,
-        )
-      : [value];
-    const isGlobal = role !== null && !isLocal;
-    const alter = `ALTER ${[role !== null && `ROLE ${ident(role)}`, !isGlobal && `DATABASE ${ident(database)}`].filter(Boolean).join(' IN ')}`;
-    const text = `${alter} SET ${ident(name.toLowerCase())}`;
-    return {
-      text,
-      give: `${text} = ${items.map(literal).join() || "''"}`,
-      take: `${alter} RESET ${ident(name)}`,
-      role: isGlobal ? role : null,
-    };
+    return settingRight(database, name, value, { role, isLocal });
   });
   return [...new Map(rights.map((right) => [right.text, right])).values()];
+}
+
+/** By default, a setting for all roles in the database. */
+export function settingRight(
+  database: string,
+  name: string,
+  value: string,
+  { role = null, isLocal = true }: { role?: string | null; isLocal?: boolean } = {},
+): RoleRight {
+  const items = LISTS.test(name)
+    ? [...value.matchAll(/"((?:[^"]|"")*)"|[^,\s]+/g)].map(
+        ([plain, quoted]) => quoted?.replaceAll('""', '"') ?? plain,
+      )
+    : [value];
+  const isGlobal = role !== null && !isLocal;
+  const alter = `ALTER ${[role !== null && `ROLE ${ident(role)}`, !isGlobal && `DATABASE ${ident(database)}`].filter(Boolean).join(' IN ')}`;
+  const text = `${alter} SET ${ident(name.toLowerCase())}`;
+  return {
+    text,
+    give: `${text} = ${items.map(literal).join() || "''"}`,
+    take: `${alter} RESET ${ident(name)}`,
+    role: isGlobal ? role : null,
+  };
 }
 
 /** Each catalog with owners, and the prefix of its columns. */

@@ -2,6 +2,7 @@ import { type ImportServers, restoring, rejectionOf, literal } from '../servers.
 import { type DumpEntry, keyOf } from './dump.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { SUPERUSERS } from './catalog.js';
+import { computingRows, recordedSettings } from './settings.js';
 
 /** Creates the objects of a dump in the cluster. */
 
@@ -15,8 +16,11 @@ export async function createEntries(
   database: string,
   entries: readonly DumpEntry[],
 ): Promise<void> {
+  const settings = await recordedSettings(servers.cluster, database);
   for (const entry of entries) {
-    const error = await rejectionOf(createEntry(servers, database, entry));
+    const readsRows = entry.isPostData || entry.type === 'TABLE ATTACH';
+    const sql = readsRows ? computingRows(settings, entry.sql) : entry.sql;
+    const error = await rejectionOf(createEntry(servers, database, { ...entry, sql }));
     if (error !== undefined)
       throw new PgcmError(
         'unavailable',

@@ -5,20 +5,66 @@ import { type SchemaDifference, differencesOf, objectsOf } from './objects.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { TABLES } from './catalog.js';
 import { subscribedPublications } from '../stream.js';
+import { saveAuthority } from '../source/addresses.js';
+import type { ImportTask } from '../task.js';
+import { dumpSchema, keyOf } from './dump.js';
+import { type DumpDifference, dumpDifferences } from './dump-differences.js';
 
 /** Logical replication carries no change of the schema, so pgcm compares the two schemas before a switch. */
 
-/** Stores the differences that a fresh restore of the source's schema has too. They are not caused by a migration. */
-export async function expectDifferences(
-  cluster: ImportServer,
-  database: string,
-  { differences }: Rehearsed,
-): Promise<void> {
+async function store(cluster: ImportServer, database: string, ids: readonly string[]): Promise<void> {
   await cluster.rows(
     database,
     `INSERT INTO ${OWN}.differences SELECT unnest($1::text[]) EXCEPT SELECT line FROM ${OWN}.differences`,
-    differences.map(({ id }) => id),
+    ids,
   );
+}
+
+const storedIn = async (cluster: ImportServer, database: string): Promise<ReadonlySet<string>> =>
+  new Set(await cluster.list(database, `SELECT line FROM ${OWN}.differences`));
+
+/** The differences that a fresh restore of the source's schema has too. They are not caused by a migration. */
+const ofRestore = ({ differences, entries, restored }: Rehearsed): readonly string[] =>
+  [...differences, ...dumpDifferences(entries, restored)].map(({ id }) => id);
+
+const leftByCopy = ({ id }: DumpDifference): string => `left ${id}`;
+
+/** Call this at the end of a copy. For what still differs then, the advice to copy again would never end. */
+export async function expectDifferences(
+  task: ImportTask,
+  database: string,
+  rehearsed: Rehearsed,
+): Promise<void> {
+  const left = dumpDifferences(rehearsed.entries, await dumpSchema(task, task.cluster, database));
+  await task.cluster.rows(database, `DELETE FROM ${OWN}.differences WHERE line LIKE 'left %'`);
+  await store(task.cluster, database, [...ofRestore(rehearsed), ...left.map(leftByCopy)]);
+}
+
+async function unexplained(
+  flow: Flow,
+  found: readonly DumpDifference[],
+  rehearse?: () => Promise<Rehearsed>,
+): Promise<readonly DumpDifference[]> {
+  const { cluster } = serversOf(flow);
+  const expected = await storedIn(cluster, flow.database);
+  const left = found.filter(({ id }) => !expected.has(id));
+  if (rehearse === undefined || left.length === 0) return left;
+  const rehearsed = await rehearse();
+  if (rehearsed.failures.length === 0) await store(cluster, flow.database, ofRestore(rehearsed));
+  return unexplained(flow, left);
+}
+
+const namesOf = (differences: readonly DumpDifference[]): readonly string[] => [
+  ...new Set(differences.map(({ name }) => name)),
+];
+
+function requireNone(flow: Flow, changed: readonly DumpDifference[]): void {
+  if (changed.length > 0)
+    throw refusal(
+      flow,
+      `the two schemas differ in ${some(namesOf(changed))}`,
+      'Make the same change on both sides',
+    );
 }
 
 /** The restore has changed these objects, and not only the way in which they are printed. */
@@ -42,21 +88,39 @@ export async function requireSameSchema(
   const found = differencesOf(
     ...(await Promise.all([objectsOf(source, database), objectsOf(cluster, database)])),
   );
-  const unexpected = async (): Promise<readonly string[]> => {
-    const expected = new Set(await cluster.list(database, `SELECT line FROM ${OWN}.differences`));
-    return found.filter(({ id }) => !expected.has(id)).map(({ name }) => name);
-  };
-  if (rehearse !== undefined && (await unexpected()).length > 0) {
-    const rehearsed = await rehearse();
-    if (rehearsed.failures.length === 0) await expectDifferences(cluster, database, rehearsed);
-  }
-  const changed = await unexpected();
-  if (changed.length > 0)
-    throw refusal(flow, `the two schemas differ in ${some(changed)}`, 'Make the same change on both sides');
+  requireNone(flow, await unexplained(flow, found, rehearse));
   return describeChanged(found);
 }
 
-async function requireReplicated(flow: Flow): Promise<void> {
+/** Like `requireSameSchema`, for all that pg_dump shows. It takes longer, and waits for the locks of a migration. */
+export async function requireSameDumps(
+  task: ImportTask,
+  flow: Flow,
+  rehearse?: () => Promise<Rehearsed>,
+): Promise<readonly string[]> {
+  const { source, cluster } = task;
+  const { database } = flow;
+  await saveAuthority(task.options.dataDirectory, task.access.source);
+  const [theirs, ours] = await Promise.all([
+    dumpSchema(task, source, database),
+    dumpSchema(task, cluster, database),
+  ]);
+  // The administrator sets the options that the source hides. See losses.ts.
+  const seesAll = (await source.value(database, 'SHOW is_superuser')) === 'on';
+  const hidden = theirs.filter(({ type, sql }) => !seesAll && type === 'USER MAPPING' && !sql.endsWith(');'));
+  const comparable = ours.map((entry) => hidden.find((one) => keyOf(one) === keyOf(entry)) ?? entry);
+  const changed = await unexplained(flow, dumpDifferences(theirs, comparable), rehearse);
+  // The way back may be urgent, and no command of pgcm changes the source's schema.
+  if (flow.to === source) return namesOf(changed).map((name) => `the two schemas differ in ${name}`);
+  const stored = await storedIn(cluster, database);
+  requireNone(
+    flow,
+    changed.filter((one) => !stored.has(leftByCopy(one))),
+  );
+  return namesOf(changed).map((name) => `${name} differs, because the copy has not reproduced it`);
+}
+
+export async function requireReplicated(flow: Flow): Promise<void> {
   const { database, from, to } = flow;
   if (await from.has(database, 'pg_largeobject_metadata'))
     throw new PgcmError(

@@ -7,7 +7,6 @@ import type { ImportServer } from '../servers.js';
 import { TransientError, OWN } from '../servers.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { sourceAddress, AUTHORITY_FILE, conninfo } from '../source/addresses.js';
-import { rehearsalFolder } from './rehearsal-server.js';
 import { SESSION_OPTIONS } from '../../../domain/routing/session-settings.js';
 
 /** Reads a schema with pg_dump, as one entry for each object. */
@@ -69,10 +68,15 @@ const PASSING =
 
 const MAX_SCHEMA_BYTES = 256 * 1_024 ** 2;
 
+/** Both sides must print constants and names alike, and as pgcm's sessions read them. */
+const DUMP_OPTIONS = `${SESSION_OPTIONS} -c TimeZone=UTC -c lc_monetary=C -c quote_all_identifiers=off`;
+
+/** @param authorityFolder where the source's CA has been saved */
 export async function dumpSchema(
   { options, access, signal }: ImportTask,
   server: ImportServer,
   database: string,
+  authorityFolder = options.dataDirectory,
 ): Promise<readonly DumpEntry[]> {
   const { host, port, user, password } = server.login;
   const what = `reading the schema of ${database} on ${server.title}`;
@@ -97,9 +101,9 @@ export async function dumpSchema(
   };
   const address =
     server.side === 'source'
-      ? sourceAddress(access.source, server.nameOf(database), join(rehearsalFolder(options), AUTHORITY_FILE))
+      ? sourceAddress(access.source, server.nameOf(database), join(authorityFolder, AUTHORITY_FILE))
       : { host, port, user, dbname: database };
-  const target = conninfo({ ...address, application_name: server.tag, options: SESSION_OPTIONS });
+  const target = conninfo({ ...address, application_name: server.tag, options: DUMP_OPTIONS });
   const dumpArgs = [
     '--dbname',
     target,

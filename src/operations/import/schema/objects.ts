@@ -1,9 +1,11 @@
 import { SCHEMAS, SUPERUSERS, ofExtensions, FUNCTIONS, RELATIONS, ofUsers } from './catalog.js';
 import type { ImportServer } from '../servers.js';
-import { OWN, type Flow, onBoth, some } from '../servers.js';
-import { CLOSED_SETTING } from '../rights/connect-rights.js';
+import { OWN, some } from '../servers.js';
 
-/** Describes a schema by queries alone, which is quick enough for the pause. For owners and privileges, see rights/. */
+/**
+ * Describes the main objects of a schema by queries alone. That finds most migrations at once, and shows what a restore
+ * loses, such as the version of an extension. The full comparison is that of the dumps. For privileges, see rights/.
+ */
 
 /** The definitions that every version of PostgreSQL must show alike. */
 const EXACT = `
@@ -90,23 +92,6 @@ export function differencesOf(
     };
   });
 }
-
-const CATALOGS = [
-  ...`class attribute attrdef inherits sequence rewrite constraint trigger policy proc type enum namespace default_acl extension
-  event_trigger foreign_server publication_rel subscription_rel largeobject_metadata auth_members`.split(
-    /\s+/,
-  ),
-  ...NAMED,
-];
-
-const STAMP = `SELECT ROW(${CATALOGS.map((name) => `(SELECT ROW(count(*), sum(xmin::text::int8)) FROM pg_${name})`).join()},
-  (SELECT sum(hashtext(r::text)) FROM pg_roles r),
-  (SELECT sum(hashtext(ROW(setdatabase, setrole, setting)::text)) FROM pg_db_role_setting, unnest(setconfig) setting
-   WHERE setting <> '${CLOSED_SETTING}'))::text`;
-
-/** Changes with the schema, the files of the tables, and the rights on either side. It is much quicker than comparing them. */
-export const catalogStamp = async (flow: Flow): Promise<string> =>
-  (await onBoth(flow, (server) => server.value(flow.database, STAMP))).join();
 
 /** The types of columns that have another OID on each side. A domain is sent as its base type. */
 export function renumberedTypes(server: ImportServer, database: string): Promise<readonly string[]> {

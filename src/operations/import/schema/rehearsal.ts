@@ -4,9 +4,9 @@ import { type SourceTable, sourceTables } from '../tables/publications.js';
 import { type DumpEntry, dumpSchema, keyOf } from './dump.js';
 import type { ImportProblem } from '../problems.js';
 import { type ImportServer, type StatementError, valuesItem } from '../servers.js';
-import { TransientError, rejectionOf, type ImportServers } from '../servers.js';
+import { TransientError, rejectionOf } from '../servers.js';
 import type { ImportTask } from '../task.js';
-import { withRehearsalServer } from './rehearsal-server.js';
+import { rehearsalFolder, withRehearsalServer } from './rehearsal-server.js';
 import { copyRoles } from '../rights/roles.js';
 import { createDatabase } from '../databases.js';
 import { createRecords } from '../records.js';
@@ -14,6 +14,7 @@ import { carryRights, thatMatter, describeRight } from '../rights/carry.js';
 import { createEntry } from './create.js';
 import { FUNCTIONS, TABLES, SCHEMAS } from './catalog.js';
 import { populatedViews } from '../tables/views.js';
+import { computing, withoutParsing, writerSettings } from './settings.js';
 
 /** Restores the whole schema of the source into a temporary server, so that no error shows only after hours of copying. */
 
@@ -49,7 +50,7 @@ export async function rehearse(task: ImportTask, database: string): Promise<Rehe
   await task.progress(`the schema of ${database} is rehearsed`);
   return withRehearsalServer(task, database, async (server) => {
     const schema = await schemaOf(source, database);
-    const entries = await dumpSchema(task, source, database);
+    const entries = await dumpSchema(task, source, database, rehearsalFolder(task.options));
     if (!(await isCurrent(source, database, schema)))
       throw new TransientError(`the schema of ${database} on ${source.title} has changed while pgcm read it`);
     const result = await restore({ ...task, cluster: server }, database, entries);
@@ -107,7 +108,9 @@ interface Trial {
 }
 
 /** A function in PL/pgSQL looks up its names only when it runs. So some rows are inserted, and the views are filled. */
-async function trials({ source, cluster }: ImportServers, database: string): Promise<readonly Trial[]> {
+async function trials(task: ImportTask, database: string): Promise<readonly Trial[]> {
+  const { source, cluster } = task;
+  const settings = withoutParsing(await writerSettings(task, database));
   const found: Trial[] = [];
   for (const { name, columns } of await cluster.rows<{ name: string; columns: string[] }>(
     database,
@@ -120,11 +123,14 @@ async function trials({ source, cluster }: ImportServers, database: string): Pro
     if (rows.length > 0)
       found.push({
         name: `the rows of ${name}`,
-        statement: `INSERT INTO ${name} (${columns.join()}) OVERRIDING SYSTEM VALUE VALUES ${rows.join()}`,
+        statement: computing(
+          settings,
+          `INSERT INTO ${name} (${columns.join()}) OVERRIDING SYSTEM VALUE VALUES ${rows.join()}`,
+        ),
       });
   }
-  for (const { name } of await populatedViews({ database, from: source, to: cluster }))
-    found.push({ name: `the rows of ${name}`, statement: `REFRESH MATERIALIZED VIEW ${name}` });
+  for (const { name, refresh } of await populatedViews({ database, from: source, to: cluster }))
+    found.push({ name: `the rows of ${name}`, statement: refresh });
   return found;
 }
 

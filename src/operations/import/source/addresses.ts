@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { replaceDurably } from '../../../adapters/postgres/files.js';
 import type { ImportSource } from '../../../domain/operations/import.js';
 import { ifExists } from '../../../util/files/if-exists.js';
-import { LOGIN_LIMIT, OWN } from '../servers.js';
+import { LOGIN_LIMIT, OWN, SENDER_OPTIONS } from '../servers.js';
 import type { ImportTask } from '../task.js';
 
 /** How pg_dump and the cluster's subscriptions reach the source. */
@@ -35,5 +35,6 @@ export const subscriptionAddress = ({ source, access }: ImportTask, database: st
   conninfo({
     ...sourceAddress(access.source, source.nameOf(database), AUTHORITY_FILE),
     application_name: OWN,
+    options: SENDER_OPTIONS,
     password: access.password,
   });

@@ -12,6 +12,8 @@ import { type ImportTask, persisting } from '../task.js';
 export interface ComparedTable {
   readonly name: string;
   readonly columns: string;
+  /** The SET list that computes its generated columns again, or null. */
+  readonly regenerating: string | null;
   /** Empty if the table has no key that PostgreSQL's own operators can search. */
   readonly key: readonly { readonly name: string; readonly type: string }[];
   /**
@@ -37,6 +39,7 @@ const LIST = `
     CASE WHEN pg_stat_get_tuples_updated(oid) = 0 AND pg_stat_get_tuples_inserted(oid) > ${RANGE_ROWS} THEN 16384 ELSE 1 END AS groups,
     (SELECT coalesce(string_agg(quote_ident(attname), ','), '') FROM pg_attribute
      WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS columns,
+    (SELECT string_agg(quote_ident(attname) || ' = DEFAULT', ', ') FROM pg_attribute WHERE attrelid = c.oid AND attgenerated = 's') AS regenerating,
     (SELECT coalesce(json_agg(json_build_object('name', quote_ident(attname), 'type', format_type(atttypid, atttypmod)) ORDER BY n), '[]')
      FROM (SELECT * FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident)
            AND 16384 > ALL (indclass::oid[]) ORDER BY indisprimary DESC LIMIT 1) i,
@@ -101,9 +104,14 @@ export class RowsDiffer extends PgcmError {
   constructor({ database, from, to }: Flow, { table, keys }: Unproven) {
     const extent = table.key.length === 0 ? '' : `, in at least ${keys.length} of its rows`;
     const remedy = to.side === 'cluster' ? COPY_AGAIN : `Correct it on ${to.title}`;
+    // Each side computes such a column, so no copy brings a value that an earlier function or setting has produced.
+    const stale =
+      table.regenerating === null
+        ? ''
+        : `. If it still differs, a generated column has outdated values. Then run on ${from.title}: UPDATE ${table.name} SET ${table.regenerating}`;
     super(
       'refused',
-      `database ${database}: the table ${table.name} differs between ${from.title} and ${to.title}${extent}. ${remedy}`,
+      `database ${database}: the table ${table.name} differs between ${from.title} and ${to.title}${extent}. ${remedy}${stale}`,
     );
     this.table = table.name;
   }

@@ -32,6 +32,7 @@ import { proveTables } from './proofs.js';
 import { type CreationSteps, stepsFor, createEntries } from '../schema/create.js';
 import { describeProblem } from '../problems.js';
 import { copyRoles } from '../rights/roles.js';
+import { adoptSettings } from '../schema/adopt-settings.js';
 import { dropOutdated } from '../schema/outdated.js';
 import { carryRights } from '../rights/carry.js';
 import { copyExtensionRows } from './extension-rows.js';
@@ -190,6 +191,7 @@ export class DatabaseCopy {
     if (missing.some(({ type }) => type === 'EXTENSION')) await carryRights(task, database, this.#databases);
     await createEntries(task, database, steps.tables);
     await carryRights(task, database, this.#databases);
+    await adoptSettings(task, database);
     await copyExtensionRows(flow, this.#databases);
     await cluster.rows(database, `ALTER SUBSCRIPTION ${OWN} SET (${await applyOptions(flow)})`);
     return steps;
@@ -259,7 +261,7 @@ export class DatabaseCopy {
     await task.progress('the materialized views are refreshed');
     await fillViews(this.#flow);
     await copySequences(this.#flow);
-    await expectDifferences(cluster, database, this.#rehearsed);
+    await expectDifferences(task, database, this.#rehearsed);
   }
 
   /** Uses as many sessions as PostgreSQL uses for copying tables. */

@@ -2,12 +2,14 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { TestContext } from 'node:test';
 import type { ServerOptions } from '../../src/adapters/postgres/options.js';
 import type { ProxyState } from '../../src/domain/cluster/switchover.js';
 import type { ImportAccess, ImportState } from '../../src/domain/operations/import.js';
 import type { ImportStore } from '../../src/domain/operations/import-store.js';
 import type { Pauser } from '../../src/domain/operations/upgrade.js';
 import { LocalImport } from '../../src/operations/import/local.js';
+import { type Flow, ImportServer } from '../../src/operations/import/servers.js';
 import { scramHash } from '../../src/operations/import/source/passwords.js';
 import { operationOf } from '../support/operations.js';
 import { BINARIES } from './binaries.js';
@@ -99,6 +101,19 @@ export class ImportPair {
       stdio: 'pipe',
       encoding: 'utf8',
     });
+  }
+
+  /** From the source to the cluster, as the local superuser of each, until the end of the test. */
+  flow(t: TestContext): Flow {
+    const serverOf = ({ folder: host, port }: PostgresServer): ImportServer => {
+      const server = new ImportServer('cluster', {
+        login: { host, port, user: 'postgres', password: '' },
+        tag: '',
+      });
+      t.after(() => server.close());
+      return server;
+    };
+    return { database: 'shop', slot: '', from: serverOf(this.source), to: serverOf(this.cluster) };
   }
 
   assertEqualDumps(...flags: string[]): void {

@@ -110,8 +110,12 @@ export async function prepareReceiver(task: ImportTask, flow: Flow): Promise<voi
   await setReceiver(flow, { ...server, ...(await writerSettings(task, database)) }, { ...server, ...shared });
 }
 
-/** With other values, a worker would misread what the sender prints. */
-const RECEIVING = { array_nulls: 'on', xmloption: 'content' };
+/** With other values of these two, a worker would misread what the sender prints. */
+const forWorkers = (values: SettingValues): SettingValues => ({
+  ...withoutParsing(values),
+  array_nulls: 'on',
+  xmloption: 'content',
+});
 
 const ownRole = ({ database, to }: Receiver): string =>
   `ALTER ROLE CURRENT_USER IN DATABASE ${ident(to.nameOf(database))}`;
@@ -121,7 +125,7 @@ async function setReceiver(receiver: Receiver, wanted: SettingValues, usual: Set
   const { database, to } = receiver;
   await resetReceiver(receiver);
   const present = { ...usual, ...valuesFor(await storedSettings(to, database), to.login.user) };
-  for (const [name, value] of Object.entries({ ...withoutParsing(wanted), ...RECEIVING }))
+  for (const [name, value] of Object.entries(forWorkers(wanted)))
     // Only a superuser may store a setting that PostgreSQL does not know. That must not cost the way back.
     if (value !== present[name])
       await rejectionOf(to.rows(database, `${ownRole(receiver)} SET ${ident(name)} = ${literal(value)}`));
@@ -130,7 +134,8 @@ async function setReceiver(receiver: Receiver, wanted: SettingValues, usual: Set
 /** Call this before a subscription is dropped. It works without the other side. */
 export async function resetReceiver(receiver: Receiver): Promise<void> {
   const { database, to } = receiver;
-  for (const { role, isLocal, name } of await storedSettings(to, database))
-    if (isLocal && role === to.login.user)
-      await rejectionOf(to.rows(database, `${ownRole(receiver)} RESET ${ident(name)}`));
+  const own = (await storedSettings(to, database)).filter(({ role, isLocal }) => isLocal && role !== null);
+  const values = valuesFor(own, to.login.user);
+  for (const name of Object.keys(forWorkers(values)))
+    if (name in values) await rejectionOf(to.rows(database, `${ownRole(receiver)} RESET ${ident(name)}`));
 }

@@ -62,8 +62,11 @@ const COMMON = [
   contents('pg_user_mappings t'),
 ];
 
+const TOAST_OPTIONS = `(SELECT c.oid, toast.reloptions FROM pg_class c JOIN pg_class toast ON toast.oid = c.reltoastrelid
+  WHERE toast.reloptions IS NOT NULL AND c.relpersistence <> 't') t`;
+
 const SCHEMA_STAMP = `WITH schemas AS ${SCHEMAS}, relations AS (SELECT oid FROM pg_class WHERE ${inSchemas('relnamespace')})
-  SELECT ROW(${COMMON.join()}, ${Object.entries(DEFINITIONS)
+  SELECT ROW(${COMMON.join()}, ${contents(TOAST_OPTIONS)}, ${Object.entries(DEFINITIONS)
     .map(([name, condition]) =>
       (REWRITTEN.includes(name) ? contents : versions)(`pg_${name} t WHERE ${condition}`),
     )

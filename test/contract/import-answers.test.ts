@@ -10,6 +10,7 @@ becomeServerUser();
 
 /** From the server, the database and the roles. Those of the import's own role must not count. */
 const SETTINGS = `
+  CREATE TEXT SEARCH CONFIGURATION words (COPY = simple);
   ALTER SYSTEM SET timezone = 'Asia/Tokyo'; ALTER SYSTEM SET datestyle = 'German'; SELECT pg_reload_conf();
   ALTER DATABASE shop SET intervalstyle = sql_standard; ALTER DATABASE shop SET extra_float_digits = -3; ALTER DATABASE shop SET array_nulls = off;
   ALTER DATABASE shop SET xmloption = document; ALTER DATABASE shop SET default_text_search_config = 'public.words';
@@ -17,7 +18,7 @@ const SETTINGS = `
   ALTER ROLE mover SUPERUSER; ALTER ROLE mover SET intervalstyle = iso_8601; CREATE ROLE reports LOGIN; GRANT CREATE ON SCHEMA public TO reports`;
 
 const SCHEMA = `
-  CREATE TEXT SEARCH CONFIGURATION words (COPY = simple); CREATE AGGREGATE total(int) (sfunc = int4pl, stype = int);
+  CREATE AGGREGATE total(int) (sfunc = int4pl, stype = int);
   CREATE FUNCTION shown(timestamptz) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$ BEGIN
     RETURN concat_ws('|', $1, interval '1 day', pi(), 'a'::bytea, to_tsvector('shoes'), current_setting('shop.region')); END $$;
   CREATE TABLE sales (id serial, at timestamptz DEFAULT '2026-02-01 22:00' CHECK (at::date = '2026-02-01'), PRIMARY KEY (id, at),

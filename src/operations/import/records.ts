@@ -9,7 +9,7 @@ import { TABLES } from './schema/catalog.js';
  *
  * `rights` has each right for all databases that a role has had on the source during the import.
  *
- * `settings` has one row, with the settings that the copy has been computed with.
+ * `settings` has one row, with the settings that the copy has been computed with. For `turns`, see turn.ts.
  *
  * `tables` has a row for each table that the import has filled:
  * - `source_oid`: the table that it is a copy of. Release 0.3.0 has not recorded that.
@@ -21,6 +21,7 @@ const RECORDS = `
   CREATE SCHEMA IF NOT EXISTS ${OWN};
   CREATE TABLE IF NOT EXISTS ${OWN}.differences (line text);
   CREATE TABLE IF NOT EXISTS ${OWN}.settings (used jsonb);
+  CREATE TABLE IF NOT EXISTS ${OWN}.turns (lsn pg_lsn PRIMARY KEY);
   CREATE TABLE IF NOT EXISTS ${OWN}.rights (role text, statement text, PRIMARY KEY (role, statement));
   CREATE TABLE IF NOT EXISTS ${OWN}.tables (relid oid PRIMARY KEY, source_oid oid, timeline int8 NOT NULL DEFAULT (${WRITTEN_TIMELINE}),
     proof text, restless text[] NOT NULL DEFAULT '{}', differs bool NOT NULL DEFAULT false);

@@ -5,6 +5,7 @@ import { OWN, reversed, type ImportServers, rejectionOf } from './servers.js';
 import { isSubscribed, unpublish, unsubscribe } from './stream.js';
 import { flowsOf, namesIn } from './task.js';
 import { stopSchedules, startSchedules } from './tables/extension-rows.js';
+import { completeTurn } from './turn.js';
 import { hasRecords } from './records.js';
 import { watchWrites } from './tables/proofs.js';
 import { withdraw, subscribedTables, cleanUpAfterWorkers } from './tables/subscribed.js';
@@ -39,6 +40,7 @@ export async function settle(
     }
     const isCopyOver = state.stage === 'copying' && !isCopyNext;
     if (await isSubscribed(flow)) {
+      await completeTurn(flow);
       await passive.rows(flow.database, `ALTER SUBSCRIPTION ${OWN} ENABLE`);
       if (passive === cluster) await stopSchedules(cluster, flow.database);
       // The proofs outlast a switch that has failed. A lock in the cluster must not delay the rest, and only voids them.

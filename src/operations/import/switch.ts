@@ -11,12 +11,13 @@ import type { Unproven } from './tables/contents.js';
 import { scramHash } from './source/passwords.js';
 import { literal, OWN, reversed, SENDER_OPTIONS, some, type Flow, type ImportServer } from './servers.js';
 import { settle, openSide } from './settle.js';
-import { catchUp, drain, subscribe, createSlot, markPosition, subscriptionOid } from './stream.js';
+import { catchUp, drain, subscribe, createSlot, markPosition } from './stream.js';
 import { beginPause, flowsOf, namesIn, type ImportEnding, type ImportTask, persisting } from './task.js';
 import { prepareReceiver } from './schema/adopt-settings.js';
 import { catalogStamp } from './schema/stamps.js';
 import { publish, sourceTables } from './tables/publications.js';
 import { refreshViews } from './tables/views.js';
+import { recordTurn } from './turn.js';
 import { Readiness } from './readiness.js';
 import { unwatchWrites, unprovenRows, proveRest } from './tables/proofs.js';
 
@@ -25,7 +26,6 @@ import { unwatchWrites, unprovenRows, proveRest } from './tables/proofs.js';
 interface Prepared {
   readonly flow: Flow;
   readonly database: ImportedDatabase;
-  readonly isOneWay: boolean;
   /** While this stays the same, so do the schemas, the rights and `unproven`. */
   readonly stamp: string;
   readonly unproven: readonly Unproven[];
@@ -68,7 +68,7 @@ export async function switchTo(
   const warm = await Promise.all(flows.map((flow) => warmUp(task, readiness, flow)));
   const databases = await admitted();
   await store.change({ databases }, signal);
-  const prepared = warm.map((one, at) => ({ ...one, isOneWay, database: databases[at] as ImportedDatabase }));
+  const prepared = warm.map((one, at) => ({ ...one, database: databases[at] as ImportedDatabase }));
   const problems = await whilePaused(task, readiness, prepared, side);
 
   for (const server of [task.source, task.cluster]) server.disconnect();
@@ -121,7 +121,6 @@ async function prepareReturn(task: ImportTask, flows: readonly Flow[], side: Imp
       side === 'cluster' ? await clusterAddress(task) : (name: string) => subscriptionAddress(task, name);
     for (const flow of flows) {
       await publish(flow, await sourceTables(flow.from, flow.database));
-      if (side === 'cluster') await flow.from.rows(flow.database, publishing(''));
       await createSlot(flow);
       await subscribe(flow, addressOf(flow.database));
       await prepareReceiver(task, flow);
@@ -157,7 +156,7 @@ async function warmUp(
   { operation, signal }: ImportTask,
   readiness: Readiness,
   flow: Flow,
-): Promise<Omit<Prepared, 'database' | 'isOneWay'>> {
+): Promise<Omit<Prepared, 'database'>> {
   await readiness.handOverUnreplicated(flow);
   const stamp = await catalogStamp(flow);
   await readiness.requireSameCatalogs(flow);
@@ -204,7 +203,7 @@ async function whilePaused(
 
 async function handOver(
   readiness: Readiness,
-  { flow, database, isOneWay, stamp, unproven }: Prepared,
+  { flow, database, stamp, unproven }: Prepared,
   signal: AbortSignal,
 ): Promise<void> {
   await shutOut(flow.from, database, signal);
@@ -216,30 +215,7 @@ async function handOver(
   await proveRest(flow, hasChanged ? await unprovenRows(flow) : unproven);
   await readiness.handOverUnreplicated(flow);
   // The subscription has not waited for the disks. This session has seen its commits, so no crash has lost them since.
-  await (isOneWay ? flushClosed(flow.to, flow.database) : flushAndTurn(flow));
-}
-
-const publishing = (actions: string): string => `ALTER PUBLICATION ${OWN} SET (publish = '${actions}')`;
-
-/**
- * Flushes what has arrived, and makes sure that it is never sent back. Advancing the slot would not do, because a crash
- * before the next checkpoint takes that back. Both ways below are in the cluster's WAL.
- */
-async function flushAndTurn(flow: Flow): Promise<void> {
-  const { database, from, to } = flow;
-  if (to.side === 'cluster') {
-    // A change is decoded with the publication as it was at that time, and so far that has published nothing.
-    await to.rows(database, publishing('insert, update, delete, truncate'));
-    return;
-  }
-  // The source has a publication for each table. But in the cluster, pgcm may say where the subscription begins.
-  const [subscription] = await Promise.all([subscriptionOid(reversed(flow)), flushClosed(to, database)]);
-  await from.rows(
-    database,
-    `SELECT pg_replication_origin_advance($1, $2), pg_logical_emit_message(true, '${OWN}', '')`,
-    `pg_${subscription}`,
-    await to.value(database, 'SELECT pg_current_wal_flush_lsn()'),
-  );
+  await recordTurn(flow);
 }
 
 const REPLAY_LIMIT: Milliseconds = 1_000;

@@ -45,8 +45,7 @@ export async function adoptSettings(task: ImportTask, database: string, rereads 
   await recompute(task, database, settings);
   await cluster.rows(
     database,
-    `WITH old AS (DELETE FROM ${OWN}.settings) INSERT INTO ${OWN}.settings VALUES ($1)`,
-    JSON.stringify(settings),
+    `TRUNCATE ${OWN}.settings; INSERT INTO ${OWN}.settings VALUES (${literal(JSON.stringify(settings))})`,
   );
 }
 

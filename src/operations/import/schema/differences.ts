@@ -36,7 +36,6 @@ export async function expectDifferences(
   rehearsed: Rehearsed,
 ): Promise<void> {
   const left = dumpDifferences(rehearsed.entries, await dumpSchema(task, task.cluster, database));
-  await task.cluster.rows(database, `DELETE FROM ${OWN}.differences WHERE line LIKE 'left %'`);
   await store(task.cluster, database, [...ofRestore(rehearsed), ...left.map(leftByCopy)]);
 }
 

@@ -1,6 +1,7 @@
 import { describeError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
+import { computingRows, recordedSettings } from '../schema/settings.js';
 import type { Flow } from '../servers.js';
 
 /** PostgreSQL tells only its log why it cannot copy a table. So pgcm tries the same, in a transaction that never commits. */
@@ -33,7 +34,10 @@ async function tryCopy({ database, from, to }: Flow, table: string): Promise<voi
   if (await to.has(database, `ONLY ${table}`)) return;
   const all = (await to.value(database, COLUMNS, table)) ?? '';
   const written = (await to.value(database, `${COLUMNS} AND attgenerated = ''`, table)) ?? '';
-  await to.rows(database, 'BEGIN');
+  await to.rows(
+    database,
+    `BEGIN; ${computingRows(await recordedSettings(to, database), `SET LOCAL lc_monetary = 'C'`)}`,
+  );
   await to.rows(database, AS_WORKER, table);
   await from.rows(
     database,

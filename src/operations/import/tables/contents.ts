@@ -12,7 +12,7 @@ import { type ImportTask, persisting } from '../task.js';
 export interface ComparedTable {
   readonly name: string;
   readonly columns: string;
-  /** The SET list that computes its generated columns again, or null. */
+  /** A SET list with the inputs of its generated columns, or null. Only an update of those computes them again. */
   readonly regenerating: string | null;
   /** Empty if the table has no key that PostgreSQL's own operators can search. */
   readonly key: readonly { readonly name: string; readonly type: string }[];
@@ -39,7 +39,10 @@ const LIST = `
     CASE WHEN pg_stat_get_tuples_updated(oid) = 0 AND pg_stat_get_tuples_inserted(oid) > ${RANGE_ROWS} THEN 16384 ELSE 1 END AS groups,
     (SELECT coalesce(string_agg(quote_ident(attname), ','), '') FROM pg_attribute
      WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS columns,
-    (SELECT string_agg(quote_ident(attname) || ' = DEFAULT', ', ') FROM pg_attribute WHERE attrelid = c.oid AND attgenerated = 's') AS regenerating,
+    (SELECT string_agg(DISTINCT format('%1$I = %1$I', a.attname), ', ') FROM pg_attrdef
+       JOIN pg_attribute g ON (g.attrelid, g.attnum, g.attgenerated) = (adrelid, adnum, 's')
+       JOIN pg_attribute a ON a.attrelid = adrelid AND a.attidentity <> 'a' AND strpos(adbin::text, ':varattno ' || a.attnum || ' ') > 0
+     WHERE adrelid = c.oid) AS regenerating,
     (SELECT coalesce(json_agg(json_build_object('name', quote_ident(attname), 'type', format_type(atttypid, atttypmod)) ORDER BY n), '[]')
      FROM (SELECT * FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident)
            AND 16384 > ALL (indclass::oid[]) ORDER BY indisprimary DESC LIMIT 1) i,

@@ -168,7 +168,7 @@ export async function checkServers(
     theirs.keepsAllWal &&
       "the source keeps WAL for the import without a limit. pgcm status warns of that, but only max_slot_wal_keep_size protects the source's disk",
     theirs.zone !== ours.zone &&
-      `the source has the time zone ${theirs.zone}, and the cluster ${ours.zone}. pgcm copies no settings of the server`,
+      `the source has the time zone ${theirs.zone}, and the cluster ${ours.zone}. The imported databases keep the time zone that they have on the source`,
     access.source.authority !== '' &&
       `PgBouncer checks the source only if its template has server_tls_sslmode = verify-full or verify-ca, as after pgcm init`,
     access.source.tls !== 'verify-full' &&

@@ -9,13 +9,15 @@ import { conninfo, subscriptionAddress } from './source/addresses.js';
 import { admittedTo, openingOf, shutOut, flushClosed } from './rights/connect-rights.js';
 import type { Unproven } from './tables/contents.js';
 import { scramHash } from './source/passwords.js';
-import { literal, OWN, reversed, some, type Flow, type ImportServer } from './servers.js';
+import { literal, OWN, reversed, SENDER_OPTIONS, some, type Flow, type ImportServer } from './servers.js';
 import { settle, openSide } from './settle.js';
 import { catchUp, drain, subscribe, createSlot, markPosition } from './stream.js';
 import { beginPause, flowsOf, namesIn, type ImportEnding, type ImportTask, persisting } from './task.js';
-import { catalogStamp } from './schema/objects.js';
+import { prepareReceiver } from './schema/adopt-settings.js';
+import { catalogStamp } from './schema/stamps.js';
 import { publish, sourceTables } from './tables/publications.js';
 import { refreshViews } from './tables/views.js';
+import { recordTurn } from './turn.js';
 import { Readiness } from './readiness.js';
 import { unwatchWrites, unprovenRows, proveRest } from './tables/proofs.js';
 
@@ -60,6 +62,7 @@ export async function switchTo(
   await task.progress(`the transactions that are open on ${task[side].title} have ended`);
   if (!isOneWay) await prepareReturn(task, flows.map(reversed), side);
   // Hours may have passed since the first table was compared.
+  for (const flow of flows) await readiness.requireNothingNew(flow);
   for (const flow of flows) await readiness.requireEqualRows(flow);
   for (const flow of flows) await unwatchWrites(flow);
   const warm = await Promise.all(flows.map((flow) => warmUp(task, readiness, flow)));
@@ -102,7 +105,9 @@ function changesOnSource(
     return [
       `On the source, the switch refreshes the materialized views, sets the sequences, opens the databases again, and replaces the subscription ${OWN} with publications and a slot`,
     ];
-  const adds = isOneWay ? '' : `adds the subscription ${OWN}, `;
+  const adds = isOneWay
+    ? ''
+    : `adds the subscription ${OWN}, gives its own role the applications' settings, `;
   return [
     `On the source, the switch ${adds}ends all sessions in these databases, makes them read-only, admits only its own role, and drops its slots`,
     ...databases.map((database) => `This would open ${database.name} again: ${openingOf(database)}`),
@@ -118,6 +123,7 @@ async function prepareReturn(task: ImportTask, flows: readonly Flow[], side: Imp
       await publish(flow, await sourceTables(flow.from, flow.database));
       await createSlot(flow);
       await subscribe(flow, addressOf(flow.database));
+      await prepareReceiver(task, flow);
     }
   } catch (error) {
     if (side === 'source') throw error;
@@ -142,7 +148,7 @@ async function clusterAddress({ cluster, addresses }: ImportTask): Promise<(dbna
     target_session_attrs: 'primary',
     connect_timeout: 5,
   };
-  return (dbname) => conninfo({ ...primary, ...tls, dbname, user: OWN, password });
+  return (dbname) => conninfo({ ...primary, ...tls, dbname, user: OWN, password, options: SENDER_OPTIONS });
 }
 
 /** Does the work of the pause once, so that little is left and the caches are filled. */
@@ -209,13 +215,7 @@ async function handOver(
   await proveRest(flow, hasChanged ? await unprovenRows(flow) : unproven);
   await readiness.handOverUnreplicated(flow);
   // The subscription has not waited for the disks. This session has seen its commits, so no crash has lost them since.
-  await flushClosed(flow.to, flow.database);
-  // What has arrived so far must not be sent back.
-  await flow.to.rows(
-    flow.database,
-    'SELECT pg_replication_slot_advance(slot_name, pg_current_wal_flush_lsn()) FROM pg_replication_slots WHERE slot_name = $1',
-    flow.slot,
-  );
+  await recordTurn(flow);
 }
 
 const REPLAY_LIMIT: Milliseconds = 1_000;

@@ -28,6 +28,8 @@ export async function dropOutdated(
   const wanted = new Map(entries.map((entry) => [identityOf(entry), entry]));
   const current = new Set([...entries, ...restored].map(({ sql }) => sql));
   const handled = new Set<string>();
+  // What is still outdated after a change in place is dropped in the next round.
+  const altered = new Set<string>();
   // A drop can make another object outdated. For example, a type takes the columns with it that use it.
   for (;;) {
     const present = await dumpSchema(task, cluster, database);
@@ -41,12 +43,16 @@ export async function dropOutdated(
     );
     if (outdated.length === 0) return missing;
     for (const entry of outdated) {
-      handled.add(entry.sql);
       if (entry.type === 'FUNCTION')
         for (const index of await cluster.rows<CatalogRow>(database, INDEXES_AFTER, entry.oid))
           await dropObject(cluster, database, index);
-      if (!(await alter(cluster, database, wanted.get(identityOf(entry)))))
+      const identity = identityOf(entry);
+      if (!altered.has(identity) && (await alter(cluster, database, wanted.get(identity))))
+        altered.add(identity);
+      else {
+        handled.add(entry.sql);
         await drop(cluster, database, entry);
+      }
     }
   }
 }

@@ -173,7 +173,7 @@ groups:
 
       - alert: PgcmClusterCertificateExpires
         expr: >-
-          min by (job, kind, host) (pgcm_cluster_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
+          min by (job, kind, host) (pgcm_cluster_certificate_expiry_timestamp_seconds{kind!="clients"}) - time() < 30 * 86400
           or min by (job) (pgcm_ca_expiry_timestamp_seconds) - time() < 60 * 86400
         for: 1h
         labels: { severity: warning }

@@ -7,10 +7,16 @@ import {
   type HostReport,
 } from '../domain/operations/upkeep.js';
 import { valueOf, type Facts } from './observe.js';
-import { finding, type Finding } from '../domain/checks/finding.js';
+import { finding, notice, type Finding } from '../domain/checks/finding.js';
 
 /** Normally, pgcm renews a certificate much earlier. */
 const EXPIRY_WARNING: Milliseconds = 30 * 24 * 3_600_000;
+
+/** Tools usually renew a short-lived certificate when a third of its life is left. */
+const warningTime = ({ starts, expires }: HostCertificate): Milliseconds =>
+  starts === undefined
+    ? EXPIRY_WARNING
+    : Math.min(EXPIRY_WARNING, (Date.parse(expires) - Date.parse(starts)) / 4);
 
 /**
  * Every certificate in use, the earliest end first. What a running daemon shows counts more than the last report of its
@@ -39,7 +45,7 @@ export function allCertificates(
 
 export function expiryProblems(all: readonly HostCertificate[], now: number): readonly Finding[] {
   return all
-    .filter(({ expires }) => Date.parse(expires) < now + EXPIRY_WARNING)
+    .filter((one) => Date.parse(one.expires) < now + warningTime(one))
     .map((one) => {
       const text = `${describeCertificate(one)} ${Date.parse(one.expires) < now ? 'expired' : 'expires'} on ${one.expires.slice(0, 10)}`;
       return finding('certificate', '', text, wayOut(one));
@@ -52,6 +58,26 @@ export function siteFileProblems(hosts: readonly HostReport[]): readonly Finding
     const text = `${name} keeps its last good certificate for clients, because the files cannot be used: ${clientTlsProblem}`;
     return finding('certificate', '', text, replaceSiteFiles(name));
   });
+}
+
+/** Members that lack the site's certificate while others have it. A virtual address can lead any client to them. */
+export async function missingSiteCertificates(
+  hosts: readonly HostReport[],
+  members: readonly { readonly name: string }[],
+  hasVip: () => Promise<boolean | undefined>,
+): Promise<readonly Finding[]> {
+  const reports = hosts.filter((host) => members.some(({ name }) => name === host.name));
+  const lacking = reports.filter(({ certificates }) => !certificates.some(({ kind }) => kind === 'clients'));
+  if (lacking.length === 0 || lacking.length === reports.length) return [];
+  const report = (await hasVip()) === true ? finding : notice;
+  return lacking.map(({ name }) =>
+    report(
+      'certificate',
+      '',
+      `${name} lacks your certificate for clients, which other database hosts show. Clients that trust only your CA cannot connect there`,
+      `run on ${name}: pgcm certificates clients --client-tls-cert FILE --client-tls-key FILE`,
+    ),
+  );
 }
 
 const replaceSiteFiles = (host: string): string =>

@@ -31,7 +31,7 @@ import {
 } from './observe.js';
 import { operationNotes } from './operation-notes.js';
 import type { HostCertificate } from '../domain/operations/upkeep.js';
-import { allCertificates, expiryProblems } from './certificate-ends.js';
+import { allCertificates, expiryProblems, missingSiteCertificates } from './certificate-ends.js';
 import { rowOf, type FindingKind } from '../domain/checks/finding-kinds.js';
 import { judge, type HealthVerdict } from '../domain/checks/verdict.js';
 import { duringMove } from './during-move.js';
@@ -83,6 +83,7 @@ export interface StatusSources extends Sources {
   readonly returned?: (signal: AbortSignal) => Promise<readonly LostCommits[]>;
   /** What is amiss with the virtual address. Never throws. */
   readonly vip?: (signal: AbortSignal) => Promise<readonly string[]>;
+  readonly hasVip?: (signal: AbortSignal) => Promise<boolean>;
   readonly isNativeHost?: boolean;
 }
 
@@ -185,6 +186,9 @@ export async function clusterStatus(
     ...backups.notes.map((text) => notice('backup', '', text)),
     ...findings,
     ...expiryProblems(ends, now().getTime()),
+    ...(await missingSiteCertificates((facts.hosts && valueOf(facts.hosts)) ?? [], members, () =>
+      ask(sources.hasVip, 'etcd', timeouts.etcd, signal).then(valueOf),
+    )),
     ...backups.problems,
     ...gapsIn(facts),
     ...pausedHostFindings(entries, now(), known.spec?.silenceTimeout),

@@ -11,6 +11,7 @@ import { askVoters } from '../adapters/etcd/voters.js';
 import type { Config } from '../config/options.js';
 import type { Log } from '../domain/log.js';
 import type { Milliseconds } from '../domain/time.js';
+import { EtcdVipStore } from '../adapters/etcd/stores/hosts/vip-store.js';
 import { statusNotices } from '../setup/vip/state.js';
 import type { Pem } from '../util/crypto/certificates.js';
 import { authorityEnd } from '../util/crypto/chains.js';
@@ -47,6 +48,7 @@ export function statusSources(
     moveIn: (signal) => new EtcdMoveInStore(etcd).read(signal),
     returned: (signal) => readReturned(etcd, signal),
     isNativeHost: config['cluster-manager'] === 'native',
+    hasVip: async (signal) => Boolean((await new EtcdVipStore(etcd).read(signal)).address ?? config.vip),
     vip: (signal) => {
       if (vip === undefined || monotonic() - vip.at > VIP_INTERVAL)
         vip = { at: monotonic(), notices: statusNotices({ etcd, log, known: config.vip ?? '' }, signal) };

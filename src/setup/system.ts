@@ -28,6 +28,7 @@ export interface SystemRunOptions {
   readonly as?: string;
   readonly input?: string | Buffer;
   readonly timeout?: ExecOptions['timeout'];
+  readonly environment?: NonNullable<ExecOptions['environment']>;
   /** The name of the command in error messages. The default is the program with its arguments. */
   readonly what?: string;
 }

@@ -3,6 +3,9 @@ import { once } from 'node:events';
 import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createServer, type AddressInfo } from 'node:net';
 import { afterEach, beforeEach, describe, it } from 'node:test';
+import { chosenPlace, requireStoredChoices } from '../../src/cli/setup/chosen-place.js';
+import { loadConfig } from '../../src/config/load.js';
+import type { OptionName } from '../../src/config/options.js';
 import { silentLog } from '../../src/domain/log.js';
 import { newSecrets } from '../../src/setup/certificates/cluster-secrets.js';
 import { correctionSteps, keepFinishedHost } from '../../src/setup/init/correction.js';
@@ -25,6 +28,8 @@ const host = { name: 'pg01', address: '10.0.0.1' };
 let folder: string;
 let system: FolderSystem;
 let port: number;
+let warnings: string;
+const warn = (text: string): void => void (warnings += text);
 
 const inFolder = (path: string): string => (/^\/(etc|var)\//.test(path) ? folder + path : path);
 
@@ -49,6 +54,7 @@ beforeEach(async () => {
   // pgcm refuses data in /tmp.
   folder = mkdtempSync('/srv/pgcm-test-');
   chmodSync(folder, 0o755);
+  warnings = '';
   system = new FolderSystem(signal);
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -64,6 +70,7 @@ const given = (chosen: ChosenPlace = {}): InitOptions => ({
   log: silentLog,
   externalEtcd: undefined,
   chosen,
+  warn,
 });
 const placeIn = (dataDirectory: string) => firstPlace(given({ dataDirectory, port }), '17');
 
@@ -103,9 +110,9 @@ describe('a chosen data directory', () => {
 
   it('is on the root disk of a joining host only if the first host has it there too', async () => {
     const place = { dataDirectory: '/pgcm-no-such-volume/data', configFile: '', port };
-    await requireDataFolder(system, host, { ...place, volume: '/' }, 'join');
+    await requireDataFolder(given(), { ...place, volume: '/' }, 'join');
     await assert.rejects(
-      requireDataFolder(system, host, { ...place, volume: '/pgcm-no-such-volume' }, 'join'),
+      requireDataFolder(given(), { ...place, volume: '/pgcm-no-such-volume' }, 'join'),
       /root disk/,
     );
   });
@@ -116,6 +123,84 @@ describe('a chosen data directory', () => {
     await system.write(places.followerChoice, JSON.stringify(place));
     assert.deepEqual(await firstPlace(given(), '17'), place);
     await assert.rejects(placeIn(`${folder}/other`), /is a follower.*pgcm leave/);
+  });
+});
+
+it('without a chosen directory, a missing volume is a warning until pgcm has noted it', async () => {
+  const place = { dataDirectory: `${folder}/disk/17/pgcm`, configFile: '', port };
+  const check = () => requireDataFolder(given(), place, 'init', folder);
+  await check();
+  assert.equal(warnings, '');
+  await system.write('/etc/fstab', `UUID=2 ${folder}/disk xfs nofail\n`);
+  await check();
+  assert.match(warnings, /disk from \/etc\/fstab is not mounted/);
+  writeFileSync(`${folder}/volume`, `${folder}/disk\n`);
+  await assert.rejects(check(), /puts no data.*disk is not mounted/);
+});
+
+describe('the options of pgcm init', () => {
+  type Flags = Partial<Record<OptionName, string>>;
+  const file = (): string => `${folder}/config.toml`;
+  const contextOf = async (text: string, typed: Flags = {}, env = {}) => {
+    writeFileSync(file(), text);
+    const flags = new Map(
+      Object.entries({ ...typed, 'config-file': file() }).map(([name, value]) => [
+        name as OptionName,
+        [value],
+      ]),
+    );
+    const { config } = await loadConfig({ command: 'init', flags, env, problems: [], signal });
+    return { config, flags: new Set(flags.keys()), signal, stderr: { isTerminal: false, write: warn } };
+  };
+  const choice = async (...args: Parameters<typeof contextOf>) =>
+    chosenPlace(await contextOf(...args), system, file());
+
+  it('choose no place in the environment or another file', async () => {
+    assert.deepEqual(await choice('', {}, { PGCM_POSTGRES_PORT: '6432' }), { port: undefined });
+    const other = await contextOf('postgres-data-dir = "/srv/old"');
+    assert.deepEqual(await chosenPlace(other, system, `${folder}/none`), { port: undefined });
+    assert.match(warnings, /only from --postgres-port.*only from --postgres-data-dir/s);
+  });
+
+  it('choose a place in config.toml, unless there is data', async () => {
+    const text = 'postgres-data-dir = "/srv/old/"\npostgres-port = 5433';
+    assert.deepEqual(await choice(text), { dataDirectory: '/srv/old', port: 5433, isFromFile: true });
+    assert.deepEqual(await choice(text, { existing: '/srv/old' }), { port: undefined });
+    await system.write(places.follower, '');
+    assert.deepEqual(await choice(text), { port: undefined });
+    assert.equal(warnings, '');
+  });
+
+  it('may name an unfit path only in config.toml', async () => {
+    const [path, free] = [`${folder}/a b`, `postgres-port = ${port}\n`];
+    const place = await firstPlace(given(await choice(`${free}postgres-data-dir = "${path}"`)), '17');
+    assert.deepEqual(place, { dataDirectory: path, configFile: '', port });
+    assert.match(warnings, /letters, digits/);
+    await assert.rejects(
+      firstPlace(given(await choice(free, { 'postgres-data-dir': path })), '17'),
+      /letters, digits/,
+    );
+  });
+
+  it('can only be repeated in a refresh', async () => {
+    const place = { dataDirectory: '/srv/old', configFile: '', port: 5433 };
+    const refresh = async (flags: Flags) =>
+      requireStoredChoices(
+        await contextOf('client-tls-cert = "/a"\nclient-tls-key = "/b"', flags),
+        system,
+        place,
+        file(),
+      );
+    const same = {
+      'postgres-data-dir': '/srv/old',
+      'postgres-port': '5433',
+      'client-tls-cert': '/a',
+      'client-tls-key': '/b',
+    };
+    await refresh({});
+    await refresh(same);
+    for (const [name, value] of Object.entries(same))
+      await assert.rejects(refresh({ ...same, [name]: `${value}1` }), new RegExp(`Leave out --${name}`));
   });
 });
 
@@ -138,7 +223,7 @@ it("PgBouncer's template from an earlier cluster gets the new port", async () =>
 
 it('a restore names the values of the kit that it drops unasked', async () => {
   const secrets = newSecrets('17', { dataDirectory: '/srv/old', configFile: '', port: 5433 });
-  const backup = { kit: '', secrets, isClone: false, flags: [] };
+  const backup = { kit: '', secrets, isClone: false, endsEarly: false, flags: [] };
   const place = await placeIn(`${folder}/data`);
   const said = (chosen: ChosenPlace) => describePlace({ ...given(chosen), backup }, place);
   assert.match(await said({}), /add: --postgres-data-dir \/srv\/old --postgres-port 5433\n/);

@@ -5,7 +5,11 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { hostReport } from '../../src/adapters/etcd/stores/hosts/host-reports.js';
 import { withSiteCopy } from '../../src/adapters/pgbouncer/loading/site-copy.js';
-import { expiryProblems, siteFileProblems } from '../../src/checks/certificate-ends.js';
+import {
+  expiryProblems,
+  missingSiteCertificates,
+  siteFileProblems,
+} from '../../src/checks/certificate-ends.js';
 import { siteCertificateSteps } from '../../src/cli/setup/site-certificate.js';
 import { afterShutdown } from '../../src/domain/operations/upkeep.js';
 import { certificateEnds } from '../../src/operations/upkeep/certificate-ends.js';
@@ -202,6 +206,41 @@ describe("a company's certificate for clients", () => {
     );
     assert.match(siteFileProblems([bad])[0]?.text ?? '', /^pg01 keeps .*: cut off/);
     assert.deepEqual(siteFileProblems([good, afterShutdown(bad, { at: '', proxy: 'pg01' })]), []);
+  });
+
+  const quiet = { old: [], stage: '', problem: '', keys: [] };
+
+  for (const [days, quietDays] of [
+    [1, 0.75],
+    [28, 21],
+    [400, 370],
+  ] as const)
+    it(`reports the end of a certificate for ${days} days after ${quietDays}`, async () => {
+      const disk = new Disk();
+      disk.files.set(places.siteCert, company.server('brief', root, { days }).cert);
+      const report = { ...quiet, name: 'pg01', certificates: await certificateEnds(disk, undefined) };
+      const { certificates } = hostReport.parse(Buffer.from(hostReport.stored(report, undefined)), '');
+      const ends = certificates.map((one) => ({ ...one, host: 'pg01' }));
+      const counts = [-0.1, 0.1].map(
+        (more) => expiryProblems(ends, Date.now() + (quietDays + more) * DAY).length,
+      );
+      assert.deepEqual(counts, [0, 1]);
+    });
+
+  it('reports a member that lacks it, as a problem if there is a virtual address', async () => {
+    const found = async (hasVip: boolean, ...having: string[]): Promise<string> => {
+      const hosts = ['pg01', 'pg02', 'app'].map((name) => ({
+        ...quiet,
+        name,
+        certificates: having.includes(name) ? [{ kind: 'clients' as const, expires: '' }] : [],
+      }));
+      const all = await missingSiteCertificates(hosts, hosts.slice(0, 2), () => Promise.resolve(hasVip));
+      return all.map(({ weight, text }) => `${weight} ${text.slice(0, 4)}`).join();
+    };
+    assert.equal(await found(true, 'pg01'), 'forbids pg02');
+    assert.equal(await found(false, 'pg01'), 'notice pg02');
+    assert.equal(await found(true, 'pg01', 'pg02'), '');
+    assert.equal(await found(true, 'app'), '');
   });
 
   it('does not guess the holder of the virtual address from a shared certificate', () => {

@@ -13,6 +13,7 @@ import { statePath } from '../../util/files/state-paths.js';
 import type { CommandContext } from '../context.js';
 import { request, withCluster, type Context } from '../operations/request.js';
 import { watchOperation } from '../operations/watch.js';
+import { requireStoredChoices } from '../setup/chosen-place.js';
 import { printResult, textOutput } from '../setup/results.js';
 import { thisHost } from '../setup/setup.js';
 import type { Kit } from './kit.js';
@@ -35,6 +36,7 @@ export async function refreshClone(context: CommandContext<'init'>, system: Syst
       'refused',
       `${host.name} is no database host of a clone, so there is nothing to refresh. To make a clone on a new host, leave out --discard-data`,
     );
+  await requireStoredChoices(context, system, secrets.place);
   const requesting: Context = {
     ...context,
     config: { ...config, 'cluster-manager': 'native', json: false },

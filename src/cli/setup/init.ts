@@ -11,7 +11,7 @@ import { readSecrets } from '../../setup/certificates/cluster-secrets.js';
 import { connectionString } from '../../setup/programs/database-host.js';
 import { examine } from '../../setup/init/existing.js';
 import { initSteps } from '../../setup/init/init.js';
-import type { ChosenPlace, FromBackup } from '../../setup/init/init-options.js';
+import type { FromBackup } from '../../setup/init/init-options.js';
 import { requirePackage } from '../../setup/installation.js';
 import { passwordNews } from '../../setup/init/kit-passwords.js';
 import { md5Warning } from '../../setup/init/md5-roles.js';
@@ -32,12 +32,13 @@ import type { TokenKind } from '../../setup/join/tokens.js';
 import { invite, printResult, textOutput, type Invitation } from './results.js';
 import { etcdFlags, newToken, externalEtcd, howToConnect, requireRoot, showPlan, thisHost } from './setup.js';
 import { siteCertificateSteps } from './site-certificate.js';
+import { chosenPlace } from './chosen-place.js';
 import { vipSteps } from './vip.js';
 import { unreadableEtcdFiles } from '../../setup/preconditions/files.js';
 import { refuseFor } from '../../setup/takeover/obstacles.js';
 import { requireNoFollower } from '../../setup/init/follower.js';
 import { initFollower, requireFittingFlags } from '../backup/init-follower.js';
-import { isSettled, keepFinishedHost } from '../../setup/init/correction.js';
+import { keepFinishedHost } from '../../setup/init/correction.js';
 import { checkAddress } from '../../setup/init/given-address.js';
 import type { Host } from '../../setup/host.js';
 
@@ -73,6 +74,7 @@ export const run: Command<'init'> = async (context) => {
     listen,
     postgresVersion,
     chosen: await chosenPlace(context, system),
+    warn: (text: string) => context.stderr.write(`Warning: ${text}\n`),
   };
   if (backup === undefined) await requireNoFollower(system);
   else if (follows) return initFollower(context, given, backup);
@@ -155,20 +157,6 @@ async function firstHost(context: CommandContext<'init'>, system: System): Promi
     throw new PgcmError('usage', "--member-address: pgcm's own etcd needs an IPv4 address");
   stderr.write(warning || wanted.warning);
   return host;
-}
-
-async function chosenPlace({ config, flags }: CommandContext<'init'>, system: System): Promise<ChosenPlace> {
-  // Once there is a database, the configuration file describes it, and asks for nothing.
-  const onlyFlags = config.existing !== '' || (await isSettled(system));
-  const isSet = (name: 'postgres-data-dir' | 'postgres-port'): boolean =>
-    flags?.has(name) === true || (!onlyFlags && config[name] !== options[name].default);
-  const dataDirectory = (isSet('postgres-data-dir') && config['postgres-data-dir']) || undefined;
-  const port = isSet('postgres-port') ? config['postgres-port'] : undefined;
-  if (config.existing === '' || (dataDirectory ?? port) === undefined) return { dataDirectory, port };
-  throw new PgcmError(
-    'usage',
-    'with --existing, the server keeps its data directory and its port. Leave out --postgres-data-dir and --postgres-port',
-  );
 }
 
 async function fromBackup(config: ConfigOf<'init'>, stdout: CommandOutput): Promise<FromBackup | undefined> {

@@ -64,9 +64,14 @@ export const run: Command<'join'> = async (context) => {
   const last = app || witness ? 'pgcm-renew.timer' : 'pgcm-join.socket';
   const isOtherKind = !witness && (await system.exists(places.witness));
   if (isOtherKind || (await system.succeeds('systemctl', ['is-enabled', '--quiet', last]))) {
+    // The step for the certificate comes after that unit, and may have failed.
+    const rest =
+      context.flags?.has('client-tls-cert') === true && !isOtherKind
+        ? 'To give it your certificate, run `pgcm certificates clients` with the same --client-tls-cert and --client-tls-key. '
+        : '';
     throw new PgcmError(
       'refused',
-      `${host.name} already belongs to a cluster. To leave this cluster, run: pgcm leave`,
+      `${host.name} already belongs to a cluster. ${rest}To leave this cluster, run: pgcm leave`,
     );
   }
   await requireNoFollower(system);
@@ -74,7 +79,8 @@ export const run: Command<'join'> = async (context) => {
   const programs = { etcd: !app && access.externalEtcd === undefined, bouncer: !witness };
   stdout.write(await requireVersions(system, programs, 'existing'));
   const listen = await listenOption(config.listen, system, signal);
-  const given = { via, token: parseToken(token), host, system, signal, listen, ...access };
+  const warn = (text: string): void => context.stderr.write(`\nWarning: ${text}\n`);
+  const given = { via, token: parseToken(token), host, system, signal, listen, warn, ...access };
   if (!witness) refuseFor(await unreadableEtcdFiles(given, app ? 'app' : 'database'));
   let survival = '';
   const joining = app

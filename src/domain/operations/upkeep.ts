@@ -16,6 +16,8 @@ export interface CertificateEnd {
   readonly kind: (typeof certificateKinds)[number] | 'unknown';
   /** An RFC 3339 timestamp. */
   readonly expires: string;
+  /** Only for `clients`, unless its chain ends first. */
+  readonly starts?: string | undefined;
 }
 
 export interface HostReport {

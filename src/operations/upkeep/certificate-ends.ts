@@ -41,14 +41,18 @@ export async function certificateEnds(
     const first = end(pem);
     return first && Math.min(first, authorityEnd(pem, above)?.getTime() ?? first);
   };
+  const site = await system.read(places.siteCert);
+  const [shown] = certificatesOfPem(site);
+  const start = shown !== undefined &&
+    endOf(shown) === chainEnd(site) && { starts: new Date(shown.validFrom).toISOString() };
   const ends = [
     ['ca', authorityEnd(own, trusted)?.getTime()],
     ['host', end(own)],
     ['server', chainEnd(kept, trusted)],
     ['localhost', end(await system.read(places.localCert))],
-    ['clients', chainEnd(await system.read(places.siteCert))],
+    ['clients', chainEnd(site)],
   ] as const;
   return ends.flatMap(([kind, at]) =>
-    at === undefined ? [] : [{ kind, expires: new Date(at).toISOString() }],
+    at === undefined ? [] : [{ kind, expires: new Date(at).toISOString(), ...(kind === 'clients' && start) }],
   );
 }

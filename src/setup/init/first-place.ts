@@ -1,5 +1,5 @@
 import { volumeOf } from '../../adapters/postgres/disk/volume.js';
-import { PgcmError } from '../../domain/errors.js';
+import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Place } from '../certificates/cluster-secrets.js';
 import { places } from '../places.js';
 import {
@@ -32,10 +32,10 @@ export async function firstPlace(given: InitOptions, postgres: string, earlier?:
       `${host.name} is a follower, whose data is meant for ${known}. Leave out --postgres-data-dir. To start again with a new copy, first run: pgcm leave`,
     );
   requireFitPort(port);
-  if (dataDirectory !== usual) await requireFitPath(dataDirectory);
-  const volume = dataDirectory === usual ? {} : { volume: await volumeOf(dataDirectory) };
+  const isChosen = dataDirectory !== usual && (await isFit(given, dataDirectory));
+  const volume = isChosen ? { volume: await volumeOf(dataDirectory) } : {};
   const place = { dataDirectory, configFile: '', port, ...volume };
-  await requireDataFolder(system, host, place, 'init');
+  await requireDataFolder(given, place, 'init');
   if (await system.exists(`${dataDirectory}/PG_VERSION`))
     throw new PgcmError(
       'refused',
@@ -43,6 +43,18 @@ export async function firstPlace(given: InitOptions, postgres: string, earlier?:
     );
   await requireFreePort(given, port);
   return place;
+}
+
+/** A site's own config.toml may name any path. pgcm then uses it as it is, and prepares nothing. */
+async function isFit({ chosen, warn }: InitOptions, dataDirectory: string): Promise<boolean> {
+  try {
+    await requireFitPath(dataDirectory);
+    return true;
+  } catch (error) {
+    if (chosen?.isFromFile !== true) throw error;
+    warn?.(`pgcm follows ${places.config}, but would refuse this as a flag: ${describeError(error)}`);
+    return false;
+  }
 }
 
 /** Whoever forgets --existing must not end up with half a cluster beside their database. */

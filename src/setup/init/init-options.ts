@@ -16,6 +16,8 @@ export interface InitOptions {
   /** The major version that the administrator has chosen. */
   readonly postgresVersion?: string | undefined;
   readonly chosen?: ChosenPlace;
+  /** Shows a warning at once, while the administrator can still interrupt the command. */
+  readonly warn?: (text: string) => void;
   /** Present if the data comes from a backup. */
   readonly backup?: FromBackup | undefined;
 }
@@ -24,6 +26,8 @@ export interface InitOptions {
 export interface ChosenPlace {
   readonly dataDirectory?: string | undefined;
   readonly port?: number | undefined;
+  /** Whether config.toml names the data directory, and no flag does. */
+  readonly isFromFile?: boolean;
 }
 
 export interface FromBackup {

@@ -29,6 +29,7 @@ import { describeFirstSettings, sizeOfService, storeFirstSettings } from '../pro
 import { endFollower, isFollower, takeoverCheck, whileStopped } from './follower.js';
 import { secretsFor } from './first-secrets.js';
 import { correctionSteps, isSettled } from './correction.js';
+import { requireVolume } from '../../adapters/postgres/disk/volume.js';
 import { describePlace } from './first-place.js';
 import { prepareDataFolder } from '../programs/data-place.js';
 import { worldReadable } from '../system.js';
@@ -63,6 +64,7 @@ export async function initSteps(
     given.backup === undefined &&
     !(await system.exists(`${dataDirectory}/PG_VERSION`));
   const hasMember = await isSettled(system);
+  if (hasMember) await requireVolume({ dataDirectory, stateDirectory: places.state, member: host.name });
   const newPlace = existing === undefined && !hasMember ? secrets.place : undefined;
   if (newPlace !== undefined) tell?.(await describePlace(given, newPlace));
   const sized = isNew ? { name: host.name, size: await sizeOfService(system, dataDirectory) } : undefined;

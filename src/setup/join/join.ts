@@ -191,13 +191,11 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
 }
 
 /** @throws PgcmError if this host cannot use the data directory or the port that `pgcm init` was given */
-async function requirePlace(
-  { system, host, signal }: JoinOptions,
-  { place, takeover }: ClusterSecrets,
-): Promise<void> {
+async function requirePlace(given: JoinOptions, { place, takeover }: ClusterSecrets): Promise<void> {
+  const { system, host, signal } = given;
   const { dataDirectory, port, volume } = place;
   if (volume !== undefined) await requireFitPath(dataDirectory);
-  await requireDataFolder(system, host, place, 'join');
+  await requireDataFolder(given, place, 'join');
   // A server that runs on the data directory is this member's own.
   if (
     takeover !== undefined ||

@@ -9,7 +9,7 @@ import { makeOpenFolders } from '../../util/files/new-folders.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { listens } from '../../util/net/listens.js';
 import type { Place } from '../certificates/cluster-secrets.js';
-import type { Host } from '../host.js';
+import type { InitOptions } from '../init/init-options.js';
 import { places, ports } from '../places.js';
 import { onlyPostgres, type System } from '../system.js';
 
@@ -56,24 +56,30 @@ export const isPortInUse = (port: number, signal: AbortSignal): Promise<boolean>
   listens(parseAddress('127.0.0.1'), port, 2_000, signal);
 
 /**
- * Changes nothing. Only a chosen directory is checked, and it may have a database.
+ * Changes nothing. The directory may have a database. Unless it was chosen, only a missing volume that pgcm has noted is refused.
  * @param command only `init` can take another path
  * @throws PgcmError `refused` if this host should not put data there
  */
 export async function requireDataFolder(
-  system: Pick<System, 'read' | 'succeeds'>,
-  { name }: Host,
+  { system, host: { name }, warn }: InitOptions,
   { dataDirectory, volume }: Place,
   command: 'init' | 'join',
+  stateDirectory: string = places.state,
 ): Promise<void> {
-  if (volume === undefined) return;
-  await requireVolume({ dataDirectory, stateDirectory: places.state, member: name });
+  await requireVolume({ dataDirectory, stateDirectory, member: name });
   const refusal = (why: string): PgcmError =>
     new PgcmError('refused', `${name} cannot keep its data in ${dataDirectory}, because ${why}`);
   const [real, own] = [await resolved(dataDirectory), await volumeOf(dataDirectory)];
   const absent = mountPointsIn((await system.read('/etc/fstab')) ?? '').find(
     (mount) => isWithin(real, mount) && !isWithin(own, mount),
   );
+  if (volume === undefined) {
+    if (absent !== undefined)
+      warn?.(
+        `${absent} from /etc/fstab is not mounted on ${name}, and mounting it later would hide the data in ${dataDirectory}. To use that volume, interrupt this command, and run: mount ${absent}`,
+      );
+    return;
+  }
   if (absent !== undefined) throw refusal(`${absent} from /etc/fstab is not mounted. Run: mount ${absent}`);
   const nearest = await nearestExisting(real);
   if (!(await stat(nearest)).isDirectory()) throw refusal(`${nearest} is not a folder. Move it away`);

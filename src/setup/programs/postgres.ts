@@ -1,4 +1,4 @@
-import { execPath } from 'node:process';
+import { env, execPath } from 'node:process';
 import { missingGrantsQuery } from '../../adapters/postgres/settings/privileges.js';
 import type { CoordinationStore } from '../../domain/cluster/coordination.js';
 import { PgcmError } from '../../domain/errors.js';
@@ -48,6 +48,8 @@ export async function createDatabase(
       as: 'postgres',
       // The command itself ends work that stands still.
       timeout: Infinity,
+      // The data must be where the service looks, which does not get these variables.
+      environment: { ...env, PGCM_POSTGRES_DATA_DIR: undefined, PGCM_POSTGRES_PORT: undefined },
       what: 'pgcm create',
     });
   } finally {

@@ -22,7 +22,19 @@ export const hostReport = new StoredRecord<HostReport>(
   sparse(
     object({
       name: z.string().regex(MEMBER_NAME).meta({ description: 'The name of the host.' }),
-      certificates: list(object(certificateEnd), 10, 'The certificates that the host uses.'),
+      certificates: list(
+        sparse(
+          object({
+            ...certificateEnd,
+            starts: date(
+              'The start of its validity. Only for "clients", unless its chain ends first.',
+            ).optional(),
+          }),
+          'starts',
+        ),
+        10,
+        'The certificates that the host uses.',
+      ),
       client_tls_problem: text(
         1_000,
         'Why the files of client-tls-cert and client-tls-key cannot be used. Otherwise omitted.',

@@ -1,5 +1,5 @@
 /** The roles, the table and the pools that the awkward crowd needs. It works in the database app. */
-import { scramHash } from '../../src/operations/import/source/passwords.js';
+import { scramHash } from '../../src/util/crypto/scram.js';
 
 export const PASSWORD = 'awkward';
 

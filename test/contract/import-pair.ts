@@ -10,7 +10,7 @@ import type { ImportStore } from '../../src/domain/operations/import-store.js';
 import type { Pauser } from '../../src/domain/operations/upgrade.js';
 import { LocalImport } from '../../src/operations/import/local.js';
 import { type Flow, ImportServer } from '../../src/operations/import/servers.js';
-import { scramHash } from '../../src/operations/import/source/passwords.js';
+import { scramHash } from '../../src/util/crypto/scram.js';
 import { operationOf } from '../support/operations.js';
 import { BINARIES } from './binaries.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { scramHash } from '../../src/operations/import/source/passwords.js';
+import { scramHash } from '../../src/util/crypto/scram.js';
 import { ImportPair } from './import-pair.js';
 import { becomeServerUser } from './server-process.js';
 

@@ -8,7 +8,7 @@ import { until } from '../../util/time/until.js';
 import { conninfo, subscriptionAddress } from './source/addresses.js';
 import { admittedTo, openingOf, shutOut, flushClosed } from './rights/connect-rights.js';
 import type { Unproven } from './tables/contents.js';
-import { scramHash } from './source/passwords.js';
+import { scramHash } from '../../util/crypto/scram.js';
 import { literal, OWN, reversed, SENDER_OPTIONS, some, type Flow, type ImportServer } from './servers.js';
 import { settle, openSide } from './settle.js';
 import { catchUp, drain, subscribe, createSlot, markPosition } from './stream.js';

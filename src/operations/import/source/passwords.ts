@@ -6,8 +6,6 @@ import type { ImportSource } from '../../../domain/operations/import.js';
 import { describeLogin, LOGIN_LIMIT, sourceLogin } from '../servers.js';
 import { scramHash } from '../../../util/crypto/scram.js';
 
-export { scramHash };
-
 const WRONG_PASSWORD = '28P01';
 const OTHER_METHODS = ['authenticationMD5Password', 'authenticationCleartextPassword'];
 

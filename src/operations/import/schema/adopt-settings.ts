@@ -9,7 +9,7 @@ import {
   type CopySettings,
   recordedSettings,
   serverSettings,
-  type SettingValues,
+  type ComputingSettings,
   sourceSettings,
   storedSettings,
   valuesFor,
@@ -110,7 +110,7 @@ export async function prepareReceiver(task: ImportTask, flow: Flow): Promise<voi
 }
 
 /** With other values of these two, a worker would misread what the sender prints. */
-const forWorkers = (values: SettingValues): SettingValues => ({
+const forWorkers = (values: ComputingSettings): ComputingSettings => ({
   ...withoutParsing(values),
   array_nulls: 'on',
   xmloption: 'content',
@@ -120,7 +120,11 @@ const ownRole = ({ database, to }: Receiver): string =>
   `ALTER ROLE CURRENT_USER IN DATABASE ${ident(to.nameOf(database))}`;
 
 /** The workers run as pgcm's role. It gets only those settings that differ from the `usual` ones of the database. */
-async function setReceiver(receiver: Receiver, wanted: SettingValues, usual: SettingValues): Promise<void> {
+async function setReceiver(
+  receiver: Receiver,
+  wanted: ComputingSettings,
+  usual: ComputingSettings,
+): Promise<void> {
   const { database, to } = receiver;
   await resetReceiver(receiver);
   const present = { ...usual, ...valuesFor(await storedSettings(to, database), to.login.user) };

@@ -9,7 +9,7 @@ import { TABLES } from './catalog.js';
  */
 
 /** By their names in lower case. */
-export type SettingValues = Readonly<Record<string, string>>;
+export type ComputingSettings = Readonly<Record<string, string>>;
 
 /** These also change how a dump or a replicated value is read. So only the refresh of a view can take them all. */
 const PARSING = [
@@ -28,7 +28,7 @@ export const COMPUTING = [
     default_text_search_config quote_all_identifiers`.split(/\s+/),
 ];
 
-export const withoutParsing = (values: SettingValues): SettingValues =>
+export const withoutParsing = (values: ComputingSettings): ComputingSettings =>
   Object.fromEntries(Object.entries(values).filter(([name]) => !PARSING.includes(name)));
 
 /** What ALTER ROLE or ALTER DATABASE has set. */
@@ -55,13 +55,13 @@ export const storedSettings = (server: ImportServer, database: string): Promise<
   server.rows(database, STORED, COMPUTING);
 
 /** What a role gets at its login, beyond the server's settings. For null, what every role gets. */
-export const valuesFor = (stored: readonly StoredSetting[], role: string | null): SettingValues =>
+export const valuesFor = (stored: readonly StoredSetting[], role: string | null): ComputingSettings =>
   Object.fromEntries(
     stored.filter((one) => one.role === null || one.role === role).map(({ name, value }) => [name, value]),
   );
 
 /** The values of the server's configuration, except those that a stored setting hides from pgcm's role. */
-export async function serverSettings(server: ImportServer, database: string): Promise<SettingValues> {
+export async function serverSettings(server: ImportServer, database: string): Promise<ComputingSettings> {
   const hidden = valuesFor(await storedSettings(server, database), server.login.user);
   // The settings that pgcm usually sends at its login would hide them too.
   const plain = server.fork({ login: { ...server.login, mayBePooled: true } });
@@ -69,7 +69,7 @@ export async function serverSettings(server: ImportServer, database: string): Pr
     await plain.rows(database, `SET search_path = ${SAFE_SEARCH_PATH}`);
     const sql = `SELECT json_object_agg(key, reset_val) FROM pg_settings, lower(name COLLATE "C") key WHERE key = ANY ($1)`;
     return (
-      (await plain.value<SettingValues>(
+      (await plain.value<ComputingSettings>(
         database,
         sql,
         COMPUTING.filter((name) => !(name in hidden)),
@@ -83,11 +83,11 @@ export async function serverSettings(server: ImportServer, database: string): Pr
 /** The settings with which a copy has been computed. */
 export interface CopySettings {
   /** The configurations of the two servers. */
-  readonly source: SettingValues;
-  readonly cluster: SettingValues;
+  readonly source: ComputingSettings;
+  readonly cluster: ComputingSettings;
   /** What the source has stored for all roles, and for those that write the tables. */
-  readonly shared: SettingValues;
-  readonly writers: SettingValues;
+  readonly shared: ComputingSettings;
+  readonly writers: ComputingSettings;
 }
 
 /** Undefined in a new copy, and in one of release 0.4.0 or earlier. */
@@ -100,7 +100,7 @@ export const recordedSettings = (
 export const sourceSettings = async (
   { source, cluster }: ImportServers,
   database: string,
-): Promise<SettingValues> => ({
+): Promise<ComputingSettings> => ({
   ...(await recordedSettings(cluster, database))?.source,
   ...(await serverSettings(source, database)),
 });
@@ -121,7 +121,7 @@ const WRITERS = `
 async function agreedBy(
   stored: readonly StoredSetting[],
   roles: () => Promise<readonly string[]>,
-): Promise<SettingValues> {
+): Promise<ComputingSettings> {
   const names = stored.some(({ role }) => role !== null) ? await roles() : [];
   const [first = {}, ...others] = names.map((role) => valuesFor(stored, role));
   const agreed = Object.entries(first).filter(([name, value]) => others.every((one) => one[name] === value));
@@ -132,13 +132,13 @@ export const refresherSettings = async (
   source: ImportServer,
   database: string,
   view: string,
-): Promise<SettingValues> =>
+): Promise<ComputingSettings> =>
   agreedBy(await storedSettings(source, database), () => source.list(database, REFRESHERS, view));
 
 export const writerSettings = async (
   { source, access }: ImportTask,
   database: string,
-): Promise<SettingValues> =>
+): Promise<ComputingSettings> =>
   agreedBy(await storedSettings(source, database), () =>
     source.list(
       database,
@@ -148,7 +148,7 @@ export const writerSettings = async (
   );
 
 /** Runs `sql` with these settings. As at a login, one that the server rejects is skipped, such as a locale that it lacks. */
-export function computing(values: SettingValues, sql: string): string {
+export function computing(values: ComputingSettings, sql: string): string {
   const blocks = Object.entries(values).map(
     ([name, value]) =>
       `BEGIN PERFORM pg_catalog.set_config(${literal(name)}, ${literal(value)}, true);
@@ -159,7 +159,7 @@ export function computing(values: SettingValues, sql: string): string {
 
 /** For a statement of a dump that reads the rows of a table. A dump prints amounts of money in the locale C. */
 export function computingRows(settings: CopySettings | undefined, sql: string): string {
-  const values: SettingValues = { ...settings?.source, ...settings?.writers };
+  const values: ComputingSettings = { ...settings?.source, ...settings?.writers };
   const currency = /::money|FOR VALUES/.test(sql) ? undefined : values['lc_monetary'];
   return computing({ ...withoutParsing(values), lc_monetary: currency ?? 'C' }, sql);
 }

@@ -153,7 +153,7 @@ export class FollowerData {
     await makeFolder(this.files.folder);
     await this.files.saveReleased(undefined);
     // The log could tell of a pause too.
-    await removeFile(this.server.logFile);
+    await replaceDurably(this.server.logFile, '');
     await this.files.savePause(undefined);
     await this.files.saveReport({ problems: ['the copy of the backup is not complete yet'] });
   }

@@ -65,6 +65,16 @@ describe("the check of a follower's host", () => {
     assert.match(await verdict({}, { altered: `ssl_ca_file = 'absent'` }), /absent/);
   });
 
+  it('names a folder for the socket and buffers that the takeover would not adapt', async () => {
+    const socket = `unix_socket_directories = '/absent'`;
+    assert.match(await verdict({}, { altered: socket }), /unix_socket_directories.*absent/);
+    assert.equal(await verdict({ shared_buffers: '7TB' }, { main: socket }), 'ready');
+    assert.match(
+      await verdict({ huge_pages: 'on' }, { altered: 'shared_buffers = 7TB' }),
+      /shared_buffers exceeds/,
+    );
+  });
+
   it('accepts what is unused or overridden, and what will be there after the takeover', async () => {
     for (const ssl_ca_file of ['/future/crt', 'own', join(dataDirectory, 'own')])
       assert.equal(await verdict({ ssl_ca_file, shared_preload_libraries: 'plpgsql' }), 'ready');

@@ -38,6 +38,26 @@ const ANSWERS = `SET enable_seqscan = off; SELECT json_build_array(ARRAY(SELECT 
 
 type Side = 'source' | 'cluster';
 
+it("the import's role keeps its own settings, also for the views that it owns", async (t) => {
+  const pair = await ImportPair.start();
+  t.after(() => pair.stop());
+  pair.psql(
+    `ALTER ROLE mover SUPERUSER; ALTER ROLE mover IN DATABASE shop SET timezone = 'Asia/Tokyo'; ALTER ROLE app SET timezone = 'America/New_York'`,
+    'postgres',
+  );
+  pair.psql(
+    `CREATE TABLE sales (at timestamptz PRIMARY KEY); INSERT INTO sales VALUES ('2026-02-01 12:00Z')`,
+  );
+  pair.psql('CREATE MATERIALIZED VIEW days AS SELECT at::text FROM sales', 'mover');
+  assert.match(await pair.run('copy'), /^done/);
+  assert.match(await pair.run('switch'), /^refused.*another timezone, because the role mover has its own/s);
+  for (const action of ['switch', 'back'])
+    assert.match(await pair.run(action, 'accept-differences'), /^done/);
+  assert.equal(await pair.ask('source', 'TABLE days'), '2026-02-01 21:00:00+09');
+  const own = `SELECT setconfig FROM pg_db_role_setting WHERE setrole = 'mover'::regrole`;
+  assert.deepEqual(await pair.ask('source', own), ['TimeZone=Asia/Tokyo']);
+});
+
 describe('the answers that an application gets during an import', () => {
   let pair: ImportPair;
   let answers: unknown;

@@ -146,7 +146,7 @@ describe('the stream of an import, where PostgreSQL logs nothing', () => {
       onSource(`${first}; SET session_replication_role = replica; DELETE FROM ONLY notes`);
       await pair.ask(
         'cluster',
-        'GRANT pg_read_all_data TO pgcm_import; ALTER PUBLICATION pgcm_import ADD TABLE ONLY notes',
+        'GRANT pg_read_all_data TO pgcm_import; ALTER ROLE pgcm_import BYPASSRLS; ALTER PUBLICATION pgcm_import ADD TABLE ONLY notes',
       );
       onSource(refresh);
       await holds('source', `SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel`);

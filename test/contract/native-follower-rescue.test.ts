@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { eventually } from '../support/eventually.js';
@@ -64,6 +64,13 @@ describe('a follower on the day it is needed', () => {
       `UPDATE pg_proc SET probin = '$libdir/absent' WHERE proname = 'citext_eq'`,
     );
     await archive();
+    await answers(`SELECT count(*)::int FROM pg_proc WHERE probin = '$libdir/absent'`, 1);
+    // The source lacks this library too, so it is no problem until only the follower has the function.
+    const site = join(follower.state, 'follower/site.json');
+    await eventually(() => readFileSync(site, 'utf8').includes('libdir/absent'), { limit: 120_000 });
+    await says(/^0: All is well/);
+    await read('SELECT pg_wal_replay_pause()');
+    await commit('DROP EXTENSION citext');
     await pgcm(
       primary,
       0,
@@ -77,7 +84,7 @@ describe('a follower on the day it is needed', () => {
     assert.match(await pgcm(follower, 3, ...takeOver), /logs\/pg" is missing/);
     assert.equal(await read('SELECT pg_is_in_recovery()'), true);
     mkdirSync(join(folder.path, 'logs'));
-    await commit('DROP EXTENSION citext');
+    await read('SELECT pg_wal_replay_resume()');
     await archive();
     await says(/^0: All is well.*Would lose .*last heartbeat/s);
   });
@@ -130,6 +137,9 @@ describe('a follower on the day it is needed', () => {
     const wanted = await commit('INSERT INTO t VALUES (5)');
     await commit('DROP DATABASE shop', 'SELECT pg_switch_wal()', 'DELETE FROM t');
     await archive();
+    await answers(IS_PAUSED, false);
+    await pgcm(follower, 0, 'follow', 'check', '--from-backup', kit, '--force', '--to', wanted);
+    await answers(IS_PAUSED, true);
     await Promise.all([primary.crash(), follower.stop()]);
     assert.match(await pgcm(follower, 3, ...takeOver, '--to', passed), /has passed that time/);
     assert.match(

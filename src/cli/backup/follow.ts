@@ -11,6 +11,9 @@ import { postgresSettings } from '../../setup/programs/configuration.js';
 import type { Command } from '../context.js';
 import { showFollower } from '../status/follower.js';
 import { backupSource } from './create.js';
+import { choiceOfFollower } from '../../setup/init/follower.js';
+import { USUAL_PORT } from '../../setup/programs/data-place.js';
+import { System } from '../../setup/system.js';
 
 const AFTER_INIT: FutureHost = {
   settingsFile: places.postgresSettings,
@@ -40,7 +43,11 @@ export const run: Command<'follow'> = async ({ config, flags, words = [], log, s
     }
     case 'run': {
       const data = await FollowerData.find(options);
-      if (data !== undefined) await new FollowerService(data, host, log).run(signal);
+      const future = host && {
+        ...host,
+        port: (await choiceOfFollower(new System(signal))).port ?? USUAL_PORT,
+      };
+      if (data !== undefined) await new FollowerService(data, future, log).run(signal);
       return 0;
     }
     case 'check':

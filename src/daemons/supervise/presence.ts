@@ -16,6 +16,6 @@ export function presenceParts(config: ConfigOf<'supervise'>, options: ServerOpti
   return {
     files: new PgBackRest(options),
     isConfiguredFor: (repository) => isConfiguredFor(options, repository),
-    readSite: (spec, signal) => site.read(spec, signal),
+    readSite: (...args) => site.read(...args),
   };
 }

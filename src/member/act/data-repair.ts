@@ -23,8 +23,7 @@ import type { Decision } from '../decide/decide.js';
 import { CopyAttempts } from './copy-attempts.js';
 import { permitRepair, type RepairCause } from './repair-permits.js';
 import { copyText } from '../../domain/cluster/doing.js';
-import { isRefresh } from '../../domain/backup/refresh.js';
-import { running } from '../../domain/operations/operation.js';
+import { hasUnsettledRefresh } from '../../domain/backup/refresh.js';
 
 export interface DataRepairOptions {
   readonly member: string;
@@ -235,7 +234,7 @@ export class DataRepair {
     )
       return;
     // A clone and its source choose their timelines independently, so pg_rewind could mistake one for another.
-    const mayRewind = allowed.rewind && !isRefresh(running(shared.coordination?.operations));
+    const mayRewind = allowed.rewind && !hasUnsettledRefresh(shared.coordination);
     if (isKept || needsCopy || !mayRewind) return this.#copy(permit, primary, local, signal);
     try {
       await this.#transfer(signal, (on) => server.rewind(upstreamOf(shared, primary), on, permit));

@@ -75,6 +75,13 @@ export class MemberRehearser implements Chore {
     this.#count();
   }
 
+  /** The errors about files that the databases need, once all databases were tried. */
+  get missingFiles(): readonly string[] | undefined {
+    const { failures, untried } = this.#result;
+    if (this.#result === NOTHING || untried > 0) return undefined;
+    return [...new Set(failures.flatMap(({ part, why }) => (part === 'library' ? why : [])))].sort();
+  }
+
   /** True in the iteration that is nearest to the end of the interval. */
   get #isDue(): boolean {
     const interval = this.#result.failures.length > 0 ? RETRY_INTERVAL : superviseRounds.rehearsal;

@@ -62,7 +62,7 @@ export function dutyParts(common: Common, acting: Acting, observing: Observing):
 /** Operations and backups. With an external cluster manager, pgcm offers neither. */
 function nativeDuties(
   { options, member, shared, news, log }: Common,
-  { observer }: Observing,
+  { observer, rehearsal }: Observing,
 ): Duties['services'] {
   const { self, operations, coordination, strict } = options;
   const runner = new OperationRunner({ ...operations, member, shared, coordination, strict, log });
@@ -81,6 +81,7 @@ function nativeDuties(
     known: () => shared.coordination,
     record: () => shared.trusted,
     answer: () => observer.lastAnswer,
+    missingFiles: () => rehearsal.missingFiles,
     isPrimary: () => shared.trusted?.primary === member && observer.isPrimary,
   });
   const imports =

@@ -26,7 +26,7 @@ import type { LocalAnswer } from '../../domain/replication/local-role.js';
 export interface PresenceParts {
   readonly files: HeartbeatFiles;
   readonly isConfiguredFor: (repository: string) => Promise<boolean>;
-  readonly readSite: (spec: Spec, signal: AbortSignal) => Promise<string>;
+  readonly readSite: (spec: Spec, signal: AbortSignal, missingFiles?: readonly string[]) => Promise<string>;
 }
 
 export interface PresenceOptions {
@@ -35,6 +35,7 @@ export interface PresenceOptions {
   readonly known: () => Pick<Coordination, 'spec' | 'members'> | undefined;
   readonly record?: () => Entitlement | undefined;
   readonly answer?: () => LocalAnswer | undefined;
+  readonly missingFiles?: () => readonly string[] | undefined;
   readonly isPrimary: () => boolean;
   /** Whether PostgreSQL's files say that backups are on. This counts while etcd cannot say it. */
   readonly wasOn: () => Promise<boolean>;
@@ -128,7 +129,7 @@ export class Presence implements Service {
       return this.#pace.look;
     }
     const { files, isConfiguredFor, readSite } = await parts();
-    const text = await readSite(spec, signal);
+    const text = await readSite(spec, signal, this.#options.missingFiles?.());
     const wanted = JSON.stringify([spec.backup.repository, this.#seen?.files.get(SITE_RECORD), text]);
     if (wanted === this.#recorded || !(await isConfiguredFor(spec.backup.repository))) return this.#pace.look;
     await this.#requireNoSuccessor(files, await listRepository(files, signal), signal);

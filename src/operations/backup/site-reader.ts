@@ -35,7 +35,7 @@ export class SiteReader {
     this.#host = host;
   }
 
-  async read(spec: Spec, signal: AbortSignal): Promise<string> {
+  async read(spec: Spec, signal: AbortSignal, missingFiles?: readonly string[]): Promise<string> {
     const { syncMode, syncStandbys, bouncer } = this.#host;
     const { paths, settings } = await this.#readStartValues(signal);
     // In the new cluster's spec, a default would override the options of its hosts.
@@ -45,6 +45,7 @@ export class SiteReader {
       rules: await this.#rules(paths, signal),
       settings,
       config: spec.settings,
+      missingFiles,
       bouncer: await bouncer(signal),
     });
   }

@@ -25,6 +25,8 @@ const siteRecord = inheritance.pick({ syncMode: true, syncStandbys: true, bounce
   settings: z.record(z.string(), z.string()).optional(),
   /** The settings of `pgcm config`, for a follower, whose backup can be years old. */
   config: z.record(z.string().regex(/^[\w.]+$/), z.string()).optional(),
+  /** The errors about libraries, locales and dictionaries that the primary lacks itself. Omitted while they are unknown. */
+  missingFiles: z.array(z.string()).readonly().optional(),
 });
 
 export type Site = z.infer<typeof siteRecord>;

@@ -25,6 +25,7 @@ import { FollowerFiles, type FollowerRecord } from './files.js';
 import { ReplayPause } from './pause.js';
 import { SourceArchive, COPY_ANEW } from './source-archive.js';
 import type { Stored } from '../../adapters/pgbackrest/contents.js';
+import { requireVolume } from '../../adapters/postgres/disk/volume.js';
 
 /** The data of a follower. It has the layout of a member's side folder, so that a takeover only renames it. */
 export class FollowerData {
@@ -124,6 +125,7 @@ export class FollowerData {
   ): Promise<void> {
     const { options, tool, record } = this;
     const { data } = this.server;
+    await requireVolume(options);
     const hasFiles =
       (await exists(join(data, 'PG_VERSION'))) || (await exists(join(data, 'backup.manifest')));
     const backup =

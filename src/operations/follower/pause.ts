@@ -51,6 +51,14 @@ export class ReplayPause {
     }
   }
 
+  /** Pauses the replay as an administrator would. @returns false if no standby runs */
+  request(signal: AbortSignal): Promise<boolean> {
+    return this.#server.query('SELECT pg_wal_replay_pause()', signal).then(
+      () => true,
+      () => false,
+    );
+  }
+
   forgetPostmaster(): void {
     this.#wasPaused = false;
   }

@@ -14,6 +14,10 @@ import { ifExists } from '../../util/files/if-exists.js';
 import { parseSite } from '../backup/site-record.js';
 import { SAVED_SETTINGS } from '../restore/data-settings.js';
 import type { FollowerData } from './data.js';
+import { hostSize } from '../../adapters/postgres/settings/host-size.js';
+import { parseAddress } from '../../domain/address.js';
+import { bytesIn, loweredFor } from '../../domain/operations/sizing.js';
+import { listens } from '../../util/net/listens.js';
 
 /**
  * A follower's standby has a configuration of its own. So that it runs does not show that the new cluster would. This
@@ -26,6 +30,8 @@ export interface FutureHost {
   readonly settingsFile: string;
   readonly settings: string;
   readonly files: readonly string[];
+  /** PostgreSQL's port, unless the caller checks it. */
+  readonly port?: number;
 }
 
 /** These settings count only if the one that names their group is on. */
@@ -37,6 +43,8 @@ const ALWAYS = [
   'shared_preload_libraries',
   'session_preload_libraries',
   'dynamic_library_path',
+  'unix_socket_directories',
+  'shared_buffers',
   'huge_pages',
 ];
 
@@ -57,6 +65,11 @@ export async function requireReady(
       `${options.dataDirectory} on ${options.member} is not empty. Move its content away`,
     );
   await requireExchangeable(options, server.data);
+  if (host?.port !== undefined && (await listens(parseAddress('127.0.0.1'), host.port, 2_000, signal)))
+    throw new PgcmError(
+      'refused',
+      `${options.member} cannot take over, because another server uses the port ${host.port}. Stop it for good, or repeat pgcm init --follow with --postgres-port`,
+    );
   // Such a file is the administrator's, who can write it after the takeover.
   if (options.configFile !== '') return;
   const candidate = join(server.data, caller + CANDIDATE);
@@ -90,7 +103,14 @@ async function futureConfiguration(
     (line, path) => (host !== undefined && path === host.settingsFile ? host.settings : line),
   );
   const config = parseSite((await files.site()) ?? '')?.config;
-  return [...(config ? [withoutInclude(main), settingLines(config)] : [main]), await read(SAVED_SETTINGS)]
+  const fitted = config && settingLines({ ...config, ...loweredFor(config, await hostSize(server.data)) });
+  // The takeover replaces the main file's folder for the socket.
+  return [
+    config ? withoutInclude(main) : main,
+    `unix_socket_directories = ''`,
+    fitted,
+    await read(SAVED_SETTINGS),
+  ]
     .join('\n')
     .replaceAll(`'${options.dataDirectory}/`, () => `'${server.data}/`);
 }
@@ -142,15 +162,23 @@ async function lacksFor(
   await access((await exists(logs)) ? logs : dirname(logs), constants.W_OK).catch(() =>
     lack('log_directory'),
   );
-  if (value('huge_pages') === 'on' && (await lacksHugePages()))
-    lacks.push('huge_pages is on, but this host has none (vm.nr_hugepages)');
+  const isHuge = value('huge_pages') === 'on';
+  if (bytesIn('shared_buffers', value('shared_buffers')) > (await mostSharedMemory(isHuge)))
+    lacks.push(
+      `shared_buffers exceeds this host's ${isHuge ? 'huge pages (vm.nr_hugepages), and huge_pages is on' : 'memory'}`,
+    );
   return lacks;
 }
 
-async function lacksHugePages(): Promise<boolean> {
+/** The kernel is sure to refuse more bytes than these. */
+async function mostSharedMemory(isHuge: boolean): Promise<number> {
   const read = async (path: string): Promise<string> => (await ifExists(readFile(path, 'utf8'))) ?? '';
-  return (
-    /^Hugetlb: +0 /m.test(await read('/proc/meminfo')) &&
-    Number(await read('/proc/sys/vm/nr_overcommit_hugepages')) === 0
-  );
+  const memory = await read('/proc/meminfo');
+  const bytes = (name: string): number =>
+    1_024 * Number(new RegExp(`^${name}: +(\\d+)`, 'm').exec(memory)?.[1] ?? Infinity);
+  if (isHuge)
+    return Number(await read('/proc/sys/vm/nr_overcommit_hugepages')) > 0 ? Infinity : bytes('Hugetlb');
+  return Number(await read('/proc/sys/vm/overcommit_memory')) === 1
+    ? Infinity
+    : bytes('MemTotal') + bytes('SwapTotal');
 }

@@ -29,6 +29,8 @@ const MAX_SILENCE: Milliseconds = 2 * 60_000;
 /** How long a complete segment may take to reach the archive. */
 const MAX_ARCHIVING: Milliseconds = 60_000;
 const MAX_UNKNOWN: Milliseconds = 60_000;
+/** The check of the host runs a dozen programs. */
+const HOST_INTERVAL: Milliseconds = 30_000;
 
 type Observed = Omit<FollowerReport, 'at'>;
 
@@ -45,6 +47,7 @@ export class FollowerService {
   readonly #gap = new Unchanged();
   readonly #positions = new Unchanged();
   readonly #unknownLag = new Unchanged();
+  #wasReady: { readonly at: Milliseconds; readonly site: string | undefined } | undefined;
 
   constructor(data: FollowerData, host: FutureHost | undefined, log: Log) {
     this.#host = host;
@@ -108,8 +111,12 @@ export class FollowerService {
   }
 
   async #watchHost(signal: AbortSignal): Promise<void> {
-    if ((await this.#data.files.released()) !== undefined)
-      await requireReady(this.#data, this.#host, 'service', signal);
+    const { files } = this.#data;
+    const [site, last] = [await files.site(), this.#wasReady];
+    if (last !== undefined && last.site === site && monotonic() - last.at < HOST_INTERVAL) return;
+    if ((await files.released()) === undefined) return;
+    await requireReady(this.#data, this.#host, 'service', signal);
+    this.#wasReady = { at: monotonic(), site };
   }
 
   async #watchArchive(seen: Observed, signal: AbortSignal): Promise<void> {
@@ -168,7 +175,7 @@ export class FollowerService {
     if (await archive.isGap(missing, signal)) {
       if (this.#gap.spanOf(missing) > GAP_GRACE)
         seen.problems.push(
-          `the archive has a gap at ${missing}. On the source, run: pgcm backup now. Then run here: ${COPY_ANEW}`,
+          `the archive has a gap at ${missing}. On the source, run: pgcm backup now. Then run here: ${COPY_ANEW}. But if the source has a new repository, follow with the former kit until that WAL is replayed`,
         );
       if (missing === next) return;
     }

@@ -112,7 +112,10 @@ export class FollowerStandby {
 
   /** The replay needs no extension, locale or dictionary, but the clients will. Each call tries some databases. */
   async lacksOfDatabases(signal: AbortSignal): Promise<readonly string[]> {
-    const { server, options } = this.#data;
+    const { server, options, files } = this.#data;
+    // A function that works nowhere is a leftover. Only the source can tell.
+    const leftovers = parseSite((await files.site()) ?? '')?.missingFiles;
+    if (leftovers === undefined) return [];
     return withConnection(server.local, TRIALS_LIMIT, signal, async (session, on) => {
       const [{ folder, shared } = {}] = await session.query(FOLDERS);
       // The source's dynamic_library_path is unknown here. With a relative one, only libraries with a path count.
@@ -120,7 +123,8 @@ export class FollowerStandby {
       await this.#databases.run(await listDatabases(session), 'some', folders, on);
       return this.#databases
         .resultsFor(await listDatabases(session))
-        .failures.map(
+        .failures.filter(({ why }) => !leftovers.includes(why))
+        .map(
           ({ about, why }) =>
             `after a takeover, queries in the database ${about} would fail: ${why}. Install that on ${options.member}`,
         );

@@ -95,7 +95,19 @@ export class FollowerTakeover {
 
   /** Finds all that would refuse the takeover. The follower may run meanwhile. */
   async check(host: FutureHost | undefined, signal: AbortSignal): Promise<void> {
-    if (!(await this.#isInPlace())) await this.#plan(host, signal).finally(() => this.#tool.forgetKeys());
+    if (await this.#isInPlace()) return;
+    // The replay could pass the time while this check waits for the source's silence.
+    const isPaused = this.#source.target.kind === 'time' && (await this.#data.pause.request(signal));
+    try {
+      await this.#plan(host, signal);
+    } catch (error) {
+      if (!isPaused || !(error instanceof PgcmError)) throw error;
+      throw new PgcmError(error.code, `${error.message}. The replay stays paused. See: pgcm status`, {
+        cause: error,
+      });
+    } finally {
+      await this.#tool.forgetKeys();
+    }
   }
 
   /** The follower's service must be stopped. */

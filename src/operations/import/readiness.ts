@@ -16,6 +16,7 @@ import { schemaStamp } from './schema/stamps.js';
 import { catchUp, copySequences, isSubscribed, hasSlot } from './stream.js';
 import { proveTables } from './tables/proofs.js';
 import { copyExtensionRows, changedExtensionRows } from './tables/extension-rows.js';
+import { disputedSettings, hiddenSettings } from './schema/setting-doubts.js';
 
 /** What must hold before the clients go to the other side. Each method throws PgcmError `refused` if it does not. */
 export class Readiness {
@@ -23,8 +24,8 @@ export class Readiness {
   readonly #databases: readonly string[];
   /** The differences that were named when the command began. The consent covers no later one. */
   readonly #named = new Set<string>();
-  /** For each database, the stamp of its schemas when they were last compared. */
-  readonly #compared = new Map<string, string>();
+  /** For each database, the last comparison of its schemas. */
+  readonly #compared = new Map<string, { readonly stamp: string; readonly found: readonly string[] }>();
 
   constructor(task: ImportTask, databases: readonly string[]) {
     this.#task = task;
@@ -44,6 +45,8 @@ export class Readiness {
       await requireFollowing(flow);
       await createRecords(cluster, database);
       for (const text of await this.#allDifferences(flow)) this.#named.add(text);
+      for (const text of inDatabase(flow, await hiddenSettings(task, database))) this.#named.add(text);
+      await say(...(await disputedSettings(task, database)));
       const roles = await untouchableIn(from, database);
       if (roles.length > 0)
         problems.push(
@@ -92,8 +95,7 @@ export class Readiness {
 
   /** The same for the pause. It reads the schemas only if one has changed since, which seldom lets the switch go on. */
   async requireSameCatalogs(flow: Flow): Promise<void> {
-    if ((await schemaStamp(flow)) === this.#compared.get(flow.database)) await requireReplicated(flow);
-    else this.#requireNamed(await this.#schemaDifferences(flow));
+    this.#requireNamed(await this.#schemaDifferences(flow));
     this.#requireNamed(await this.#carry(flow, false));
   }
 
@@ -117,11 +119,14 @@ export class Readiness {
 
   async #schemaDifferences(flow: Flow, rehearsing?: () => Promise<Rehearsed>): Promise<readonly string[]> {
     const stamp = await schemaStamp(flow);
+    const last = this.#compared.get(flow.database);
+    if (stamp === last?.stamp) return requireReplicated(flow).then(() => last.found);
     const ofRestore = await requireSameSchema(flow, rehearsing);
     const ofDumps = await requireSameDumps(this.#task, flow, rehearsing);
-    this.#compared.set(flow.database, stamp);
     // The applications have worked with the source's form of these objects.
-    return inDatabase(flow, [...(flow.to.side === 'cluster' ? ofRestore : []), ...ofDumps]);
+    const found = inDatabase(flow, [...(flow.to.side === 'cluster' ? ofRestore : []), ...ofDumps]);
+    this.#compared.set(flow.database, { stamp, found });
+    return found;
   }
 
   /** Carries over the rights and the settings. @returns the differences that stay */

@@ -20,6 +20,7 @@ import { refreshViews } from './tables/views.js';
 import { recordTurn } from './turn.js';
 import { Readiness } from './readiness.js';
 import { unwatchWrites, unprovenRows, proveRest } from './tables/proofs.js';
+import { yielding } from './source/yielding.js';
 
 /** `pgcm import switch` and `pgcm import back` are the same steps, with the sides exchanged. After an error, see settle.ts. */
 
@@ -153,13 +154,14 @@ async function clusterAddress({ cluster, addresses }: ImportTask): Promise<(dbna
 
 /** Does the work of the pause once, so that little is left and the caches are filled. */
 async function warmUp(
-  { operation, signal }: ImportTask,
+  task: ImportTask,
   readiness: Readiness,
   flow: Flow,
 ): Promise<Omit<Prepared, 'database'>> {
+  const { operation, signal } = task;
   await readiness.handOverUnreplicated(flow);
   const stamp = await catalogStamp(flow);
-  await readiness.requireSameCatalogs(flow);
+  await yielding(task, flow.from, flow.database, () => readiness.requireSameCatalogs(flow));
   const unproven = await unprovenRows(flow);
   const lag = await catchUp(flow, signal);
   if (lag > operation.maxPause)

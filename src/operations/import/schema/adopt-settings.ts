@@ -8,6 +8,8 @@ import {
   computingRows,
   type CopySettings,
   recordedSettings,
+  REPLACED_PREFIX,
+  replacedSettings,
   serverSettings,
   type ComputingSettings,
   sourceSettings,
@@ -79,7 +81,7 @@ async function inheritFromServer(
 }
 
 /** A function of the application may be declared immutable, and depend on a setting all the same. */
-const CALLING_INDEXES = `
+export const CALLING_INDEXES = `
   SELECT DISTINCT c.oid::regclass::text FROM pg_depend JOIN pg_class c ON (c.tableoid, c.oid) = (classid, objid) AND relkind = 'i'
   WHERE refobjid IN (SELECT oid FROM ${FUNCTIONS} p UNION SELECT oid FROM ${ofUsers('pg_operator', 'oprnamespace')} o)`;
 
@@ -116,8 +118,13 @@ const forWorkers = (values: ComputingSettings): ComputingSettings => ({
   xmloption: 'content',
 });
 
-const ownRole = ({ database, to }: Receiver): string =>
-  `ALTER ROLE CURRENT_USER IN DATABASE ${ident(to.nameOf(database))}`;
+/** Only a superuser may store a setting that PostgreSQL does not know. That must not cost the way back. */
+async function setForOwnRole({ database, to }: Receiver, name: string, value: string | null): Promise<void> {
+  const role = `ROLE CURRENT_USER IN DATABASE ${ident(to.nameOf(database))}`;
+  await rejectionOf(
+    to.rows(database, `ALTER ${role} SET ${ident(name)} = ${value === null ? 'DEFAULT' : literal(value)}`),
+  );
+}
 
 /** The workers run as pgcm's role. It gets only those settings that differ from the `usual` ones of the database. */
 async function setReceiver(
@@ -127,18 +134,23 @@ async function setReceiver(
 ): Promise<void> {
   const { database, to } = receiver;
   await resetReceiver(receiver);
-  const present = { ...usual, ...valuesFor(await storedSettings(to, database), to.login.user) };
-  for (const [name, value] of Object.entries(forWorkers(wanted)))
-    // Only a superuser may store a setting that PostgreSQL does not know. That must not cost the way back.
-    if (value !== present[name])
-      await rejectionOf(to.rows(database, `${ownRole(receiver)} SET ${ident(name)} = ${literal(value)}`));
+  const stored = await storedSettings(to, database);
+  const present = { ...usual, ...valuesFor(stored, to.login.user) };
+  const own = valuesFor(
+    stored.filter(({ role, isLocal }) => isLocal && role !== null),
+    to.login.user,
+  );
+  const changes = Object.entries(forWorkers(wanted)).filter(([name, value]) => value !== present[name]);
+  if (changes.length === 0) return;
+  const replaced = JSON.stringify(Object.fromEntries(changes.map(([name]) => [name, own[name] ?? null])));
+  await to.rows(database, `COMMENT ON SUBSCRIPTION ${OWN} IS ${literal(REPLACED_PREFIX + replaced)}`);
+  for (const [name, value] of changes) await setForOwnRole(receiver, name, value);
 }
 
 /** Call this before a subscription is dropped. It works without the other side. */
 export async function resetReceiver(receiver: Receiver): Promise<void> {
   const { database, to } = receiver;
-  const own = (await storedSettings(to, database)).filter(({ role, isLocal }) => isLocal && role !== null);
-  const values = valuesFor(own, to.login.user);
-  for (const name of Object.keys(forWorkers(values)))
-    if (name in values) await rejectionOf(to.rows(database, `${ownRole(receiver)} RESET ${ident(name)}`));
+  const replaced = Object.entries(await replacedSettings(to, database));
+  for (const [name, value] of replaced) await setForOwnRole(receiver, name, value);
+  if (replaced.length > 0) await to.rows(database, `COMMENT ON SUBSCRIPTION ${OWN} IS NULL`);
 }

@@ -108,9 +108,13 @@ export async function requireSameDumps(
   const seesAll = (await source.value(database, 'SHOW is_superuser')) === 'on';
   const hidden = theirs.filter(({ type, sql }) => !seesAll && type === 'USER MAPPING' && !sql.endsWith(');'));
   const comparable = ours.map((entry) => hidden.find((one) => keyOf(one) === keyOf(entry)) ?? entry);
-  const changed = await unexplained(flow, dumpDifferences(theirs, comparable), rehearse);
+  const found = dumpDifferences(theirs, comparable);
   // The way back may be urgent, and no command of pgcm changes the source's schema.
-  if (flow.to === source) return namesOf(changed).map((name) => `the two schemas differ in ${name}`);
+  if (flow.to === source) {
+    const left = await unexplained(flow, found, rehearse).catch(() => unexplained(flow, found));
+    return namesOf(left).map((name) => `the two schemas differ in ${name}`);
+  }
+  const changed = await unexplained(flow, found, rehearse);
   const stored = await storedIn(cluster, database);
   requireNone(
     flow,
@@ -135,8 +139,8 @@ export async function requireReplicated(flow: Flow): Promise<void> {
   if (unpublished.length > 0)
     throw refusal(
       flow,
-      `these are new on ${from.title}, and not replicated: ${some(unpublished)}`,
-      `Create each table, with a key, on ${to.title} too, and then run on ${from.title}: ALTER PUBLICATION ${OWN} ADD TABLE NAME`,
+      `these are new on ${from.title}, or have left the import, and are not replicated: ${some(unpublished)}`,
+      `Create each table, with a key, on ${to.title} too, and then run on ${from.title}: ALTER PUBLICATION ${OWN} ADD TABLE NAME. See "Repair the way back" in the manual`,
     );
   // A subscription silently discards the changes of a table that it does not know.
   const ignored = await to.list(

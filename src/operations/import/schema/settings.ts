@@ -2,6 +2,7 @@ import { SAFE_SEARCH_PATH } from '../../../domain/routing/session-settings.js';
 import { type ImportServer, type ImportServers, literal, OWN } from '../servers.js';
 import type { ImportTask } from '../task.js';
 import { TABLES } from './catalog.js';
+import { OWN_SUBSCRIPTION } from '../tables/failures.js';
 
 /**
  * pgcm's sessions have fixed settings, so that both sides print values alike. But a view, an index, a check or a generated
@@ -53,6 +54,31 @@ const STORED = `
 /** A later one overrides an earlier one. */
 export const storedSettings = (server: ImportServer, database: string): Promise<readonly StoredSetting[]> =>
   server.rows(database, STORED, COMPUTING);
+
+/** The former values of the settings that pgcm has given its own role in a database. Null where the role had none. */
+export type ReplacedSettings = Readonly<Record<string, string | null>>;
+
+export const REPLACED_PREFIX = 'pgcm restores these settings of its role: ';
+
+/** They are kept in the comment of the subscription, which needs neither a table nor the other side. */
+export async function replacedSettings(server: ImportServer, database: string): Promise<ReplacedSettings> {
+  const comment = await server.value(
+    database,
+    `SELECT obj_description(${OWN_SUBSCRIPTION}, 'pg_subscription')`,
+  );
+  return comment?.startsWith(REPLACED_PREFIX) === true
+    ? (JSON.parse(comment.slice(REPLACED_PREFIX.length)) as ReplacedSettings)
+    : {};
+}
+
+/** Like `storedSettings`, without pgcm's changes. Its role may own a view. */
+async function originalSettings(server: ImportServer, database: string): Promise<readonly StoredSetting[]> {
+  const replaced = await replacedSettings(server, database);
+  return (await storedSettings(server, database)).flatMap((one) => {
+    const value = one.isLocal && one.role === server.login.user ? replaced[one.name] : undefined;
+    return value === null ? [] : { ...one, value: value ?? one.value };
+  });
+}
 
 /** What a role gets at its login, beyond the server's settings. For null, what every role gets. */
 export const valuesFor = (stored: readonly StoredSetting[], role: string | null): ComputingSettings =>
@@ -133,7 +159,7 @@ export const refresherSettings = async (
   database: string,
   view: string,
 ): Promise<ComputingSettings> =>
-  agreedBy(await storedSettings(source, database), () => source.list(database, REFRESHERS, view));
+  agreedBy(await originalSettings(source, database), () => source.list(database, REFRESHERS, view));
 
 export const writerSettings = async (
   { source, access }: ImportTask,

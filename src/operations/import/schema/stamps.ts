@@ -37,7 +37,7 @@ const DETAILS: Readonly<Record<string, string>> = {
   foreign_table: 'true',
   ts_config_map: made('mapcfg'),
   seclabel: 'true',
-  description: `${made('objoid')} OR objoid = 2200`,
+  description: `${made('objoid')} AND classoid <> 'pg_subscription'::regclass OR objoid = 2200`,
 };
 
 /** OWNED BY, and what belongs to an extension or depends on one. Other dependencies change with the objects themselves. */

@@ -57,11 +57,14 @@ async function withSlot<R>(
   return rows;
 }
 
+/** The sender keeps what it decodes in temporary files, so a huge transaction could fill its disk. */
+const PEEK_END = `(SELECT confirmed_flush_lsn + ${1_024 ** 3} FROM pg_replication_slots WHERE slot_name = $1)`;
+
 /** Decoding ends with the transaction in which it has reached $2 messages. No row leaves the server. */
 const PEEK = `
-  SELECT count(*) < $2::int AS "isAll",
+  SELECT count(*) < $2::int AS "isAll", ${PEEK_END} < pg_current_wal_flush_lsn() AS "isCut",
     coalesce(json_agg(ARRAY[xid::text, encode(data, 'hex')] ORDER BY ordinality) FILTER (WHERE get_byte(data, 0) = ascii('R')), '[]') AS relations
-  FROM pg_logical_slot_peek_binary_changes($1, NULL, $2::int, 'proto_version', '1', 'publication_names', $3) WITH ORDINALITY`;
+  FROM pg_logical_slot_peek_binary_changes($1, ${PEEK_END}, $2::int, 'proto_version', '1', 'publication_names', $3) WITH ORDINALITY`;
 
 const FIRST_MESSAGES = 10_000;
 
@@ -102,10 +105,14 @@ async function readSlot(flow: Flow, signal: AbortSignal): Promise<Blockage | und
     `SELECT array_to_string(subpublications, ',') FROM pg_subscription WHERE oid = ${OWN_SUBSCRIPTION}`,
   );
   // A worker that fails does not confirm what it has applied before.
-  const applied = to.side === 'cluster' ? await originProgress(flow, true) : undefined;
+  const applied = await originProgress(flow, true).catch((error: unknown) => {
+    // On the source, that needs a superuser.
+    if (error instanceof StatementError && to.side === 'source') return undefined;
+    throw error;
+  });
   const confirm = `SELECT pg_replication_slot_advance(slot_name, $2) FROM pg_replication_slots WHERE slot_name = $1 AND confirmed_flush_lsn < $2`;
   for (let messages = FIRST_MESSAGES; ; messages *= 4) {
-    let peeked: { isAll: boolean; relations: [string, string][] } | undefined;
+    let peeked: { isAll: boolean; isCut: boolean; relations: [string, string][] } | undefined;
     try {
       await withSlot(flow, signal, confirm, applied);
       [peeked] = await withSlot<typeof peeked>(flow, signal, PEEK, messages, publications);
@@ -115,6 +122,11 @@ async function readSlot(flow: Flow, signal: AbortSignal): Promise<Blockage | und
     }
     const sent = peeked?.relations.map(([id, hex]) => parseRelation(id, Buffer.from(hex, 'hex')));
     const found = blame(flow, await to.rows(database, RECEIVED, JSON.stringify(sent)));
+    if (found === undefined && peeked?.isAll === true && peeked.isCut)
+      return {
+        cause: `${to.title} keeps failing at a transaction that is too large to examine. Its log says why`,
+        tables: [],
+      };
     if (found !== undefined || peeked?.isAll !== false) return found;
   }
 }

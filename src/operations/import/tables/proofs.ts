@@ -29,7 +29,10 @@ const STAMPS = `
     ARRAY(SELECT e.xmin::text FROM pg_attribute JOIN pg_enum e ON enumtypid = atttypid WHERE attrelid = c.oid ORDER BY attnum, e.oid),
     ARRAY(SELECT indkey::text FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident) ORDER BY 1),
     CASE WHEN $1 THEN ARRAY(SELECT oid::text FROM pg_publication_rel WHERE prrelid = c.oid ORDER BY 1)
-      ELSE ARRAY(SELECT xmin::text FROM pg_subscription_rel WHERE srrelid = c.oid ORDER BY 1) END)::text) AS stamp
+      ELSE ARRAY(SELECT xmin::text FROM pg_subscription_rel WHERE srrelid = c.oid ORDER BY 1) END)::text
+    -- Two schemas with equal tables can swap their names for a while.
+    || concat((SELECT xmin FROM pg_namespace n WHERE n.oid = c.relnamespace AND $1
+      AND EXISTS (SELECT FROM pg_class twin WHERE twin.relname = c.relname AND twin.oid <> c.oid AND twin.relkind = 'r' AND twin.relpersistence = 'p')))) AS stamp
   FROM ${TABLES} c`;
 
 interface TableProof {

@@ -203,7 +203,7 @@ export class FollowerService {
         `the source has WAL that has not reached the archive for ${formatAge(waited)}. A takeover would lose its commits. On the source, run: pgcm status`,
       );
     // A source with release 0.4.0 never tells a position, and a silent one is reported as such.
-    if (beats.length === 0 || (seen.silence?.span ?? 0) > MAX_SILENCE) return this.#positions.forget();
+    if (beats.length === 0 || (seen.silence?.span ?? 0) > MAX_SILENCE) this.#positions.forget();
     const untold = this.#positions.spanOf(beats.flatMap(({ written, beat }) => (written ? beat : [])).join());
     if (untold <= MAX_SILENCE) return;
     seen.unarchived = undefined;

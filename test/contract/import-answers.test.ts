@@ -36,6 +36,10 @@ const ANSWERS = `SET enable_seqscan = off; SELECT json_build_array(ARRAY(SELECT 
   ARRAY(SELECT DISTINCT label FROM sales), shown('2026-02-01 22:00'),
   (SELECT count(*) FROM day1) - (SELECT count(*) FROM day1 WHERE shown(at) = shown('2026-02-01 22:00')))`;
 
+/** Only the first can change an answer. */
+const LATER_CHANGES = `CREATE OR REPLACE AGGREGATE total(int) (sfunc = int4pl, stype = int, initcond = 1);
+  COMMENT ON TABLE sales IS 'new'; ALTER TABLE log ALTER kind SET STATISTICS 500`;
+
 type Side = 'source' | 'cluster';
 
 it("the import's role keeps its own settings, also for the views that it owns", async (t) => {
@@ -137,13 +141,13 @@ describe('the answers that an application gets during an import', () => {
   it('may differ on the way back only with consent, which a change on both sides does not need', async () => {
     const change = `SET ROLE app; ALTER TABLE log ADD size varchar CHECK (size IN ('s', 'm'))`;
     await pair.ask('source', `BEGIN READ WRITE; ${change}; COMMIT`);
-    await pair.ask('cluster', `${change}; COMMENT ON TABLE sales IS 'new'`);
-    assert.match(await pair.run('back'), /^refused.*\(1\), or add --accept-differences.*COMMENT/s);
+    await pair.ask('cluster', `${change}; ${LATER_CHANGES}`);
+    assert.match(await pair.run('back'), /^refused.*\(1\), or add --accept-differences.*AGGREGATE/s);
     await moveTo('source', 'accept-differences');
   });
 
   it("leave no setting of the import's roles behind", async () => {
-    pair.psql(`COMMENT ON TABLE sales IS 'new'`);
+    pair.psql(LATER_CHANGES);
     await moveTo('cluster');
     assert.match(await pair.run('finish'), /^done/);
     const left = `SELECT count(*) FROM pg_db_role_setting WHERE setdatabase <> 0 AND setrole NOT IN (0, 'app'::regrole)`;

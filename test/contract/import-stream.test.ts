@@ -99,11 +99,11 @@ describe('the stream of an import, where PostgreSQL logs nothing', () => {
     const disturb = async (): Promise<void> => {
       const waiting = `FROM pg_stat_subscription JOIN pg_locks USING (pid) WHERE NOT granted`;
       await holds('cluster', `SELECT true ${waiting}`);
-      await pair.ask('source', 'ALTER ROLE mover NOLOGIN');
+      await pair.ask('source', 'ALTER ROLE mover NOREPLICATION');
       await pair.ask('cluster', `SELECT pg_terminate_backend(pid) ${waiting}`);
       await locker.end();
       await delay(14_000);
-      await pair.ask('source', 'ALTER ROLE mover LOGIN');
+      await pair.ask('source', 'ALTER ROLE mover REPLICATION');
     };
     const [said] = await Promise.all([copy(), disturb()]);
     assert.equal(brought(said), '');

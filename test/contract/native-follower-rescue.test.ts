@@ -31,6 +31,8 @@ describe('a follower on the day it is needed', () => {
     await commit(
       'CREATE TABLE t (n int); CREATE TABLE busy (); CREATE TABLE precious AS SELECT 7',
       'CREATE DATABASE shop',
+      'CREATE EXTENSION citext',
+      `UPDATE pg_proc SET probin = '$libdir/absent' WHERE proname = 'citext_eq'`,
     );
     await pgcm(primary, 0, 'backup', 'setup', repository, '--verify-every', '0');
     await pgcm(primary, 0, 'backup', 'now');
@@ -59,12 +61,6 @@ describe('a follower on the day it is needed', () => {
   }
 
   it('names what its host lacks, and is not promoted without it', async () => {
-    await commit(
-      'CREATE EXTENSION citext',
-      `UPDATE pg_proc SET probin = '$libdir/absent' WHERE proname = 'citext_eq'`,
-    );
-    await archive();
-    await answers(`SELECT count(*)::int FROM pg_proc WHERE probin = '$libdir/absent'`, 1);
     // The source lacks this library too, so it is no problem until only the follower has the function.
     const site = join(follower.state, 'follower/site.json');
     await eventually(() => readFileSync(site, 'utf8').includes('libdir/absent'), { limit: 120_000 });

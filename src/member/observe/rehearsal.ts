@@ -35,6 +35,7 @@ export interface MemberRehearserOptions {
 /** After a failure. A member that has passed again should soon be chosen again. */
 const RETRY_INTERVAL: Milliseconds = 10_000;
 const ROUND_LIMIT: Milliseconds = 30_000;
+const FILES_INTERVAL: Milliseconds = 5 * 60_000;
 
 /** The records of all proxies are read at once, so the more there are, the less often. */
 const proxiesInterval = (proxies: number): Milliseconds => Math.max(10_000, proxies * 120);
@@ -51,6 +52,7 @@ export class MemberRehearser implements Chore {
   #result = NOTHING;
   #triedAt: Milliseconds = Number.NEGATIVE_INFINITY;
   #extent: Extent = 'some';
+  #databasesTriedAt: Milliseconds | undefined;
   #ofProxies = 0;
   #standing: RehearsalStanding | undefined;
   #proxiesDueAt: Milliseconds = 0;
@@ -75,11 +77,17 @@ export class MemberRehearser implements Chore {
     this.#count();
   }
 
-  /** The errors about files that the databases need, once all databases were tried. */
-  get missingFiles(): readonly string[] | undefined {
-    const { failures, untried } = this.#result;
-    if (this.#result === NOTHING || untried > 0) return undefined;
-    return [...new Set(failures.flatMap(({ part, why }) => (part === 'library' ? why : [])))].sort();
+  /**
+   * The errors about files that the databases need, if they are known. A primary tries its databases only if it is asked,
+   * so now and then this asks the next round to do that.
+   */
+  missingFiles(): readonly string[] | undefined {
+    const found = this.#result.failures.flatMap(({ part, why }) => (part === 'library' ? why : []));
+    const isDue = found.length > 0 || monotonic() - (this.#databasesTriedAt ?? -Infinity) > FILES_INTERVAL;
+    if (isDue && this.#extent === 'some') this.#extent = 'more';
+    return this.#result === NOTHING || this.#databasesTriedAt === undefined
+      ? undefined
+      : [...new Set(found)].sort();
   }
 
   /** True in the iteration that is nearest to the end of the interval. */
@@ -138,6 +146,7 @@ export class MemberRehearser implements Chore {
     const failures = [...found.flat(), ...local.failures].slice(0, MOST_FAILURES);
     logRehearsal(this.#result.failures, failures, log);
     [this.#result, this.#triedAt] = [{ failures, untried: local.untried }, began];
+    if (extent !== 'some') this.#databasesTriedAt = began;
     this.#count();
     return this.#result;
   }

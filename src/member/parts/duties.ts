@@ -81,7 +81,7 @@ function nativeDuties(
     known: () => shared.coordination,
     record: () => shared.trusted,
     answer: () => observer.lastAnswer,
-    missingFiles: () => rehearsal.missingFiles,
+    missingFiles: () => rehearsal.missingFiles(),
     isPrimary: () => shared.trusted?.primary === member && observer.isPrimary,
   });
   const imports =

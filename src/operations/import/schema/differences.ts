@@ -91,6 +91,9 @@ export async function requireSameSchema(
   return describeChanged(found);
 }
 
+/** Of tables and indexes, `requireSameSchema` compares all but such things as statistics targets, storage and the order of columns. */
+const CHANGES_NO_ANSWER = /^(COMMENT|STATISTICS|INDEX|TABLE) /;
+
 /** Like `requireSameSchema`, for all that pg_dump shows. It takes longer, and waits for the locks of a migration. */
 export async function requireSameDumps(
   task: ImportTask,
@@ -111,7 +114,8 @@ export async function requireSameDumps(
   const found = dumpDifferences(theirs, comparable);
   // The way back may be urgent, and no command of pgcm changes the source's schema.
   if (flow.to === source) {
-    const left = await unexplained(flow, found, rehearse).catch(() => unexplained(flow, found));
+    const relevant = found.filter(({ name }) => !CHANGES_NO_ANSWER.test(name));
+    const left = await unexplained(flow, relevant, rehearse).catch(() => unexplained(flow, relevant));
     return namesOf(left).map((name) => `the two schemas differ in ${name}`);
   }
   const changed = await unexplained(flow, found, rehearse);

@@ -53,6 +53,7 @@ it("the import's role keeps its own settings, also for the views that it owns", 
     `CREATE TABLE sales (at timestamptz PRIMARY KEY); INSERT INTO sales VALUES ('2026-02-01 12:00Z')`,
   );
   pair.psql('CREATE MATERIALIZED VIEW days AS SELECT at::text FROM sales', 'mover');
+  pair.psql('CREATE MATERIALIZED VIEW in_zone_of_server AS SELECT at::text FROM sales', 'postgres');
   assert.match(await pair.run('copy'), /^done/);
   assert.match(await pair.run('switch'), /^refused.*another timezone, because the role mover has its own/s);
   for (const action of ['switch', 'back'])

@@ -7,7 +7,7 @@ import { TABLES } from './catalog.js';
 import { subscribedPublications } from '../stream.js';
 import { saveAuthority } from '../source/addresses.js';
 import type { ImportTask } from '../task.js';
-import { dumpSchema, keyOf } from './dump.js';
+import { type DumpEntry, dumpSchema, keyOf } from './dump.js';
 import { type DumpDifference, dumpDifferences } from './dump-differences.js';
 
 /** Logical replication carries no change of the schema, so pgcm compares the two schemas before a switch. */
@@ -25,7 +25,11 @@ const storedIn = async (cluster: ImportServer, database: string): Promise<Readon
 
 /** The differences that a fresh restore of the source's schema has too. They are not caused by a migration. */
 const ofRestore = ({ differences, entries, restored }: Rehearsed): readonly string[] =>
-  [...differences, ...dumpDifferences(entries, restored)].map(({ id }) => id);
+  [
+    ...differences,
+    ...dumpDifferences(entries, restored),
+    ...dumpDifferences(withoutTuning(entries), withoutTuning(restored)),
+  ].map(({ id }) => id);
 
 const leftByCopy = ({ id }: DumpDifference): string => `left ${id}`;
 
@@ -91,8 +95,13 @@ export async function requireSameSchema(
   return describeChanged(found);
 }
 
-/** Of tables and indexes, `requireSameSchema` compares all but such things as statistics targets, storage and the order of columns. */
-const CHANGES_NO_ANSWER = /^(COMMENT|STATISTICS|INDEX|TABLE) /;
+const TUNING = /\s*^ALTER .* ALTER COLUMN .* SET (STATISTICS|STORAGE|COMPRESSION) \w+;$/gm;
+
+/** Leaves out what changes no answer. `requireSameSchema` compares the definitions of indexes. */
+const withoutTuning = (entries: readonly DumpEntry[]): readonly DumpEntry[] =>
+  entries
+    .filter(({ type }) => !['COMMENT', 'STATISTICS', 'INDEX'].includes(type))
+    .map((entry) => (entry.type === 'TABLE' ? { ...entry, sql: entry.sql.replaceAll(TUNING, '') } : entry));
 
 /** Like `requireSameSchema`, for all that pg_dump shows. It takes longer, and waits for the locks of a migration. */
 export async function requireSameDumps(
@@ -111,14 +120,13 @@ export async function requireSameDumps(
   const seesAll = (await source.value(database, 'SHOW is_superuser')) === 'on';
   const hidden = theirs.filter(({ type, sql }) => !seesAll && type === 'USER MAPPING' && !sql.endsWith(');'));
   const comparable = ours.map((entry) => hidden.find((one) => keyOf(one) === keyOf(entry)) ?? entry);
-  const found = dumpDifferences(theirs, comparable);
   // The way back may be urgent, and no command of pgcm changes the source's schema.
   if (flow.to === source) {
-    const relevant = found.filter(({ name }) => !CHANGES_NO_ANSWER.test(name));
+    const relevant = dumpDifferences(withoutTuning(theirs), withoutTuning(comparable));
     const left = await unexplained(flow, relevant, rehearse).catch(() => unexplained(flow, relevant));
     return namesOf(left).map((name) => `the two schemas differ in ${name}`);
   }
-  const changed = await unexplained(flow, found, rehearse);
+  const changed = await unexplained(flow, dumpDifferences(theirs, comparable), rehearse);
   const stored = await storedIn(cluster, database);
   requireNone(
     flow,

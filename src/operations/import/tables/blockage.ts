@@ -122,7 +122,8 @@ async function readSlot(flow: Flow, signal: AbortSignal): Promise<Blockage | und
     }
     const sent = peeked?.relations.map(([id, hex]) => parseRelation(id, Buffer.from(hex, 'hex')));
     const found = blame(flow, await to.rows(database, RECEIVED, JSON.stringify(sent)));
-    if (found === undefined && peeked?.isAll === true && peeked.isCut)
+    // No new copy helps on the way back.
+    if (found === undefined && peeked?.isAll === true && peeked.isCut && to.side === 'cluster')
       return {
         cause: `${to.title} keeps failing at a transaction that is too large to examine. Its log says why`,
         tables: [],

@@ -53,7 +53,7 @@ export async function releaseKeylessTables({ database, from }: Flow): Promise<re
   const released = await from.list(database, RELEASED);
   const next =
     from.side === 'source'
-      ? 'pgcm import check --sql prints the remedy, if one is still needed. Then repeat pgcm import copy'
+      ? 'Give each a primary key if it has none, or see: pgcm import check --sql. Then repeat pgcm import copy'
       : 'There is no way back until you send them to the source again';
   if (released.length > 0)
     problems.push(

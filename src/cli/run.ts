@@ -11,7 +11,7 @@ import { loadInSmallHeap } from '../util/small-heap.js';
 import type { Command, CommandOutput } from './context.js';
 import { help } from './help.js';
 import { withAdviceOnRights } from './not-root.js';
-import { followerNote } from './on-follower.js';
+import { followerNote, refusalOnFollower } from './on-follower.js';
 import { parseCommandLine, type Invocation } from './parse.js';
 import { printable } from './printable.js';
 import { buildId, version } from '../util/version.js';
@@ -119,15 +119,19 @@ async function runCommand(
   }
   const command = commandNames.find((name) => name === topic);
   const request = { command, flags, env, problems, signal };
-  const noteFollower = (stateDirectory?: string): void => {
+  const noteFollower = (stateDirectory?: string): boolean => {
     const note = followerNote(command, flags, stateDirectory);
     if (note !== undefined) streams.stderr.write(`pgcm: ${note}\n`);
+    return note !== undefined;
   };
   const loaded = await loadConfig(request).catch(async (error: unknown) => {
     noteFollower();
     throw await withAdviceOnRights(error, request);
   });
-  noteFollower(loaded.config['agent-state-dir']);
+  if (command !== undefined && noteFollower(loaded.config['agent-state-dir'])) {
+    const status = refusalOnFollower(command, loaded.config['etcd-endpoints']);
+    if (status !== undefined) return status;
+  }
   const log = await startLog(loaded, streams.stderr, command);
   if (command === undefined) {
     streams.stdout.write(showConfig(loaded));

@@ -104,7 +104,7 @@ describe('a clone and a second site', () => {
     await fails('far1', `${INIT} --follow`, /has only .* free/);
     await run('far1', `umount /var/lib/postgresql && ${INIT} --follow`);
     await untilStatus('far1', /All is well/);
-    for (const command of ['init', 'backup list', 'failover'])
+    for (const command of ['init', 'backup list', 'failover', 'maintenance on'])
       await fails('far1', `pgcm ${command}`, /is a follower/);
     await fails('far1', INIT, /may still run/);
   });

@@ -39,7 +39,7 @@ export async function initFollower(
       'existing',
     ),
   );
-  stdout.write(await describePlace(given, secrets.place));
+  stdout.write(`For the takeover: ${await describePlace(given, secrets.place)}`);
   const steps = [
     followStep(given, backup, secrets, [
       ...(flags?.has('delay') === true ? [`--delay=${formatDuration(config.delay)}`] : []),

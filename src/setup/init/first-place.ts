@@ -82,9 +82,10 @@ export async function describePlace({ system, backup, chosen }: InitOptions, pla
   const volume = await volumeOf(place.dataDirectory);
   const text = `The data directory is ${place.dataDirectory}, on ${volume === '/' ? 'the root disk' : `the volume ${volume}`}. PostgreSQL has the port ${place.port}, which all hosts of the cluster must reach.\n`;
   const old = backup?.secrets?.place ?? place;
-  const isFixed = chosen?.dataDirectory !== undefined || (await system.exists(places.follower));
+  // A follower was told when it was made.
+  if (await system.exists(places.follower)) return text;
   const flags = [
-    ...(isFixed || old.dataDirectory === place.dataDirectory
+    ...(chosen?.dataDirectory !== undefined || old.dataDirectory === place.dataDirectory
       ? []
       : [`--postgres-data-dir ${shellWord(old.dataDirectory)}`]),
     ...(chosen?.port !== undefined || old.port === place.port ? [] : [`--postgres-port ${old.port}`]),

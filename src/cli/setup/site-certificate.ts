@@ -12,6 +12,7 @@ import { editConfig } from '../../setup/programs/config-edit.js';
 import { boundAddresses } from '../../setup/programs/listen.js';
 import { insist, runSteps, type Step } from '../../setup/steps.js';
 import { System } from '../../setup/system.js';
+import { certificatesOfPem } from '../../util/crypto/chains.js';
 import { askBouncer } from '../../setup/vip/probe.js';
 import { topAuthorities, type ServerFiles } from '../../util/crypto/server-chain.js';
 import type { CommandContext } from '../context.js';
@@ -68,9 +69,12 @@ export async function siteCertificateSteps(
       );
   }
   const { own, chain } = await checkSiteFiles(system, files);
+  const [former] = certificatesOfPem(await system.read(places.siteCert));
+  const lost = namesOf(former).filter((name) => !namesOf(own).includes(name));
+  const warning = lost.length === 0 ? '' : `. Warning: it no longer lists ${lost.join(', ')}`;
   return [
     {
-      what: `show clients the certificate for ${own.subjectAltName ?? own.subject}, from the CA "${topAuthorities(chain).join('" or "')}"`,
+      what: `show clients the certificate for ${own.subjectAltName ?? own.subject}, from the CA "${topAuthorities(chain).join('" or "')}"${warning}`,
       run: async () => {
         await store(system, files);
         await untilShown(system, own, signal);
@@ -80,9 +84,12 @@ export async function siteCertificateSteps(
   ];
 }
 
+const namesOf = (one: X509Certificate | undefined): readonly string[] =>
+  one?.subjectAltName?.split(', ') ?? [];
+
 function removal(system: System, signal: AbortSignal): Step {
   return {
-    what: "show clients the certificate in PgBouncer's template",
+    what: "show clients the certificate in PgBouncer's template, for which your CA no longer counts",
     run: async () => {
       await store(system, undefined);
       await untilShown(system, undefined, signal);

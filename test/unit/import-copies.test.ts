@@ -28,6 +28,7 @@ class Server extends ImportServer {
     if (this.unsaved > 0 && sql.includes('"savedSchema"'))
       return Promise.resolve([{ name: 'public.gone', size: this.unsaved } as R]);
     if (sql.includes('FROM ONLY public.gone')) return answer(true);
+    if (sql.includes('obj_description')) return answer();
     if (sql.includes('aclexplode'))
       return answer(...({ copy: [OWN], opened: [OWN, 'app'] }[String(name)] ?? ['app']));
     if (sql.includes('FROM pg_database WHERE')) return answer(name !== 'missing');

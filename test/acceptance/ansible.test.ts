@@ -87,7 +87,10 @@ describe('a cluster from the playbook and the apt repository', () => {
     for (const last of [2, 3, 5]) await hosts.up(`pg0${last}`, `10.0.0.${last}`, 'pg01');
     await hosts.kill('pg05');
     const { postgres } = chooseRelease(undefined, process.env);
-    assert.match(await play(`-e pgcm_postgres_version=${postgres}`), /"--postgres-version",\s+"\d+"/);
+    const data = '/var/lib/postgresql/chosen/pgcm';
+    const choices = `-e pgcm_postgres_version=${postgres} -e pgcm_postgres_data_dir=${data} -e pgcm_postgres_port=5433`;
+    assert.match(await play(choices), /"--postgres-version",\s+"\d+"/);
+    assert.equal(await hosts.check('pg03', `sed -n 4p ${data}/postmaster.pid`), '5433\n');
     await onAll('cmp /usr/share/keyrings/pgcm-archive-keyring.asc /etc/apt/keyrings/pgcm.asc');
     assert.equal((await untilWell(hosts, 'app1')).match(/^pg0\d +\S+ +(primary|standby) /gm)?.length, 3);
     await onAll("dpkg --compare-versions $(dpkg-query -Wf '${Version}' pgbouncer) ge 1.24");
@@ -142,6 +145,19 @@ describe('a cluster from the playbook and the apt repository', () => {
     assert.deepEqual(unchangedIn(await play('-e pgcm_postgres_version=99')), names.toSorted());
     assert.match(await untilWell(hosts, 'app1'), /^pg05 +\S+ +standby /m);
     assert.match(await hosts.check('pg05', 'ss -Hltn'), /10\.0\.0\.5:6432/);
+  });
+
+  it('gets a witness when only two database hosts are left', async () => {
+    if ((await primaryOf(hosts)) === 'pg03') await switchOver(hosts, 'pg01', 'pg01');
+    for (const name of ['pg05', 'pg03']) await hosts.check(name, 'pgcm leave', patient);
+    await hosts.up('small1', '10.0.0.6', 'admin');
+    await hosts.check(
+      'admin',
+      "sed -i '/pg0[35]:/d; s/pgcm_witness:/& { hosts: { small1: {} } }/' inventory.yml",
+    );
+    await play('--limit pg01,small1');
+    await hosts.check('small1', 'systemctl is-active pgcm-etcd && ! ls /usr/lib/postgresql/*/bin/postgres');
+    await untilWell(hosts, 'pg01');
   });
 
   it('has shown no token in a log or a list of processes', async () => {

@@ -126,7 +126,7 @@ describe('a chosen data directory', () => {
   });
 });
 
-it('without a chosen directory, a missing volume is a warning until pgcm has noted it', async () => {
+it('without a chosen directory, a missing volume is a warning until it has data', async () => {
   const place = { dataDirectory: `${folder}/disk/17/pgcm`, configFile: '', port };
   const check = () => requireDataFolder(given(), place, 'init', folder);
   await check();
@@ -135,6 +135,8 @@ it('without a chosen directory, a missing volume is a warning until pgcm has not
   await check();
   assert.match(warnings, /disk from \/etc\/fstab is not mounted/);
   writeFileSync(`${folder}/volume`, `${folder}/disk\n`);
+  await check();
+  await system.write(places.follower, '');
   await assert.rejects(check(), /puts no data.*disk is not mounted/);
 });
 

@@ -56,7 +56,7 @@ export const isPortInUse = (port: number, signal: AbortSignal): Promise<boolean>
   listens(parseAddress('127.0.0.1'), port, 2_000, signal);
 
 /**
- * Changes nothing. The directory may have a database. Unless it was chosen, only a missing volume that pgcm has noted is refused.
+ * Changes nothing. The directory may have a database. Unless it was chosen, only a follower's missing volume is refused.
  * @param command only `init` can take another path
  * @throws PgcmError `refused` if this host should not put data there
  */
@@ -66,7 +66,9 @@ export async function requireDataFolder(
   command: 'init' | 'join',
   stateDirectory: string = places.state,
 ): Promise<void> {
-  await requireVolume({ dataDirectory, stateDirectory, member: name });
+  // A run that has failed binds nobody to its volume, which may have been too small.
+  if (await system.exists(places.follower))
+    await requireVolume({ dataDirectory, stateDirectory, member: name });
   const refusal = (why: string): PgcmError =>
     new PgcmError('refused', `${name} cannot keep its data in ${dataDirectory}, because ${why}`);
   const [real, own] = [await resolved(dataDirectory), await volumeOf(dataDirectory)];

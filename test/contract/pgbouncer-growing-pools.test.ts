@@ -197,6 +197,32 @@ for (const version of ['new', 'old'] as const) {
       assert.deepEqual(log.of(events.pgbouncerError), []);
     });
 
+    it('a pool that cannot log in delays neither the clients of other pools nor new connections for long', async () => {
+      await start(0);
+      const [idle, busy, stuck] = [await connect(), await connect(), await connect('other')];
+      await pauseAsInSwitchover();
+      server.writeDatabases(`${databases('127.0.0.2', 0)} port=1`);
+      await bouncer.reload(never);
+      const waiting = busy.query('SELECT 1');
+      stuck.query('SELECT 1').catch(() => undefined);
+      await eventually(async () =>
+        (await bouncer.pools(never)).every(({ clientsWaiting }) => clientsWaiting > 0),
+      );
+      await bouncer.resume(never);
+      await Promise.all([waiting, idle.query('SELECT 1'), connect().then((one) => one.query('SELECT 1'))]);
+      assert.equal(isGateGone(), false);
+      await eventually(isGateGone);
+    });
+
+    it('a repeated PAUSE that is given up leaves the earlier one in force', async () => {
+      await start(0);
+      const writer = await connect();
+      await writer.query('BEGIN');
+      await bouncer.hold('all', never);
+      await assert.rejects(bouncer.pause('all', AbortSignal.timeout(200)));
+      assert.equal(await bouncer.resume(never), 'resumed');
+    });
+
     it('after a pause that is given up, an open transaction does not wait for the login of another pool', async () => {
       await start(0);
       const [writer, other] = [await connect(), await connect('other')];

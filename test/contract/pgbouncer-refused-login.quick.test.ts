@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { it, type TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from 'pg';
 import type { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
+import { PauseManager } from '../../src/adapters/pgbouncer/pausing/pause-manager.js';
 import { overrideChore } from '../../src/proxy/pools/override-chore.js';
+import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import { noteLoginRules } from './login-rules.js';
 import { startPgBouncer } from './pgbouncer-server.js';
@@ -108,6 +111,27 @@ for (const version of ['new', 'old'] as const) {
     await bouncer.resume(never);
     await delay(800);
     assert.equal((await bouncer.pools(never)).find(({ user }) => user === 'other')?.servers, 0);
+  });
+
+  it(`a process that ends right after a pause leaves no rule and no setting, with the ${version} PgBouncer`, async (t) => {
+    const { bouncer, first } = await pauseAfterRefusal(t);
+    const stop = new AbortController();
+    const manager = new PauseManager({
+      bouncers: [bouncer],
+      timeout: 5_000,
+      log: new FakeLog(),
+      mayLift: () => Promise.resolve(false),
+    });
+    const running = manager.run(stop.signal);
+    await manager.pause({ timeout: 5_000, expiry: 'never' }, undefined, never);
+    stop.abort();
+    await running;
+    assert.doesNotMatch(
+      execFileSync('nft', ['list', 'tables'], { encoding: 'utf8' }),
+      new RegExp(`pgcm_${first.port}_`),
+    );
+    assert.equal(await bouncer.setting('min_pool_size', never), '0');
+    await assert.doesNotReject(first.query('SELECT 1'));
   });
 
   it(`no idle pool is woken during the next pause, with the ${version} PgBouncer`, async (t) => {

@@ -96,10 +96,12 @@ export class FakeBouncer implements Bouncer {
   }
 
   async pause(scope: PauseScope, signal: AbortSignal): Promise<void> {
+    const wasPaused = this.paused;
     await this.hold(scope, signal);
     try {
       await this.#until(() => this.openTransactions === 0, 'PAUSE', signal);
     } catch (error) {
+      if (wasPaused) throw error;
       this.commands.push('RESUME');
       this.paused = false;
       throw error;

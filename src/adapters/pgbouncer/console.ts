@@ -84,6 +84,10 @@ export class PgBouncer implements Bouncer {
     return this.#pausing.resume(signal);
   }
 
+  finishResume(signal: AbortSignal): Promise<void> {
+    return this.#pausing.finishResume(signal);
+  }
+
   packetRuleError(signal: AbortSignal): Promise<string | undefined> {
     return this.#pausing.packetRuleError(signal);
   }

@@ -73,7 +73,7 @@ export interface Bouncer {
   /**
    * Sends PAUSE, so that new statements wait. Returns when all open transactions have ended. Also succeeds if PgBouncer
    * is already paused, or if a database does not exist. On an abort or a timeout, this method first cancels the pause
-   * and then throws. So PgBouncer does not stay paused.
+   * and then throws. So PgBouncer stays paused only if an earlier `pause` or `hold` is still in force.
    */
   pause(scope: PauseScope, signal: AbortSignal): Promise<void>;
 
@@ -93,6 +93,9 @@ export interface Bouncer {
 
   /** The value of a setting, from SHOW CONFIG. */
   setting(name: string, signal: AbortSignal): Promise<string>;
+
+  /** Waits for what `resume` does in the background, and leaves nothing of it behind. */
+  finishResume?(signal: AbortSignal): Promise<void>;
 
   /** `resume` may make idle pools log in. This ends that, once they all have. */
   endWaking?(signal: AbortSignal): Promise<void>;

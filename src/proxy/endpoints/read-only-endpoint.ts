@@ -14,7 +14,7 @@ import type { WaitingClients } from '../../util/tasks/waiting-clients.js';
 
 export interface ReadOnlyEndpointOptions {
   readonly applier: EndpointApplier;
-  readonly bouncer: Pick<Bouncer, 'name' | 'untilNoLogins' | 'pause' | 'hold' | 'resume'>;
+  readonly bouncer: Pick<Bouncer, 'name' | 'untilNoLogins' | 'pause' | 'hold' | 'resume' | 'finishResume'>;
   readonly routes: Latest<RouteState>;
   readonly topology: Latest<PublishedTopology | undefined>;
   readonly views: Pick<RouteViews, 'of' | 'lastLost'>;
@@ -88,6 +88,7 @@ export class ReadOnlyEndpoint implements Service {
     if (pausing.value && this.#options.isRestarting?.() === true) return;
     const never = new AbortController().signal;
     if (this.#told !== 'open') await applier.reporting(() => this.#resume(never), never);
+    await applier.reporting(async () => this.#options.bouncer.finishResume?.(never), never);
   }
 
   /** Readers of working standbys lose nothing by a later RELOAD. */

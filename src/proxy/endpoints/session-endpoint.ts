@@ -13,7 +13,7 @@ import { nextBeat, untilBeat } from '../../util/time/beat.js';
 
 export interface SessionEndpointOptions {
   readonly applier: EndpointApplier;
-  readonly bouncer: Pick<Bouncer, 'resume'>;
+  readonly bouncer: Pick<Bouncer, 'resume' | 'finishResume'>;
   readonly control: SessionControl;
   readonly routes: Latest<RouteState>;
   /** Whether the pooled clients are paused or held, or are about to be. */
@@ -102,6 +102,7 @@ export class SessionEndpoint implements Service {
     if (pausing.value && this.#options.isRestarting?.() === true) return;
     const never = new AbortController().signal;
     if (this.#told !== 'open') await applier.reporting(() => this.#resume(never), never);
+    await applier.reporting(async () => this.#options.bouncer.finishResume?.(never), never);
   }
 
   /** @returns whether sessions are still being closed */

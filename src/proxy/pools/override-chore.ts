@@ -1,9 +1,5 @@
 import type { Bouncer } from '../../domain/routing/bouncer.js';
 import type { Chore } from '../../util/tasks/chores.js';
-import type { Milliseconds } from '../../domain/time.js';
-import { withTimeout } from '../../util/time/deadline.js';
-
-const END_TIMEOUT: Milliseconds = 1_000;
 
 /** The first route brings a RELOAD, which ends the overrides of an earlier proxy. It gets this many rounds to arrive. */
 const ROUNDS_FOR_ROUTE = 5;
@@ -23,9 +19,5 @@ export function overrideChore(bouncer: Bouncer, isPaused: () => boolean): Chore 
       // The appliers of the route report a PgBouncer that does not answer.
       if (!isPaused()) await repair(signal).catch(() => undefined);
     },
-    end: () =>
-      bouncer.overrides
-        .withdraw('idle-pools', withTimeout(new AbortController().signal, END_TIMEOUT))
-        .catch(() => undefined),
   };
 }

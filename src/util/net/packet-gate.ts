@@ -89,10 +89,12 @@ export class PacketGate {
     });
   }
 
-  /** Nothing is deleted here, because nft would then wait for the kernel at its exit. */
+  /** Only the rules of a process that has died are deleted here, because nft then waits for the kernel at its exit. */
   #closedTable(spared: readonly TcpPeer[], limit: Milliseconds): string {
     const exceptions = matchesFor(spared).map((match) => `${match} accept`);
-    return `table ${this.#table} {
+    return `add table ${this.#table}
+    flush table ${this.#table}
+    table ${this.#table} {
       set closed { type inet_service; flags timeout; elements = { ${this.#port} timeout ${limit}ms }; }
       chain input {
         type filter hook input priority 0;

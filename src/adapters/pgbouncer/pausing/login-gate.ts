@@ -25,6 +25,12 @@ const CHECK_INTERVAL: Milliseconds = 20;
 /** PgBouncer looks at min_pool_size three times a second. A pool that has begun no login by now cannot. */
 const WAKES_WITHIN: Milliseconds = 800;
 
+/** A pool that has waiting clients but no login at so many checks is being refused by PostgreSQL. */
+const CHECKS_UNTIL_REFUSED = 12;
+
+/** Longer than a switchover waits between two attempts to pause. */
+const NEXT_ATTEMPT_WITHIN: Milliseconds = 60_000;
+
 const hasWaiting = (pool: ConsoleRow): boolean => Number(pool['cl_waiting']) > 0;
 const isLoggingIn = (pool: ConsoleRow): boolean => Number(pool['sv_login']) > 0;
 
@@ -89,6 +95,11 @@ export class LoginGate {
     // The other half is left for the RESUME.
     this.#closeTimeout = multipliedBy(options.timeout, 0.5);
     this.#log = options.log;
+  }
+
+  /** Resolves when the gate is open again after `around`. */
+  get opening(): Promise<void> {
+    return this.#opening;
   }
 
   /** Why the gate cannot be closed. Runs nft only on the first call, and after a failure. */
@@ -200,7 +211,7 @@ export class LoginGate {
     if (this.#hasIdlePools) await this.#waker.begin(signal).catch(warn);
     await Promise.allSettled([this.#untilLoggedIn(pools, hasMoved, interrupt, signal), this.#closing]);
     // The next attempt to pause may have kept these pools from logging in.
-    this.#waker.noteEmptied(pools.keys());
+    this.#waker.noteEmptied(pools.keys(), NEXT_ATTEMPT_WITHIN);
     await Promise.all([
       this.#gate.open(signal).catch(warn),
       // The proxy's round of the pools repeats this.
@@ -219,6 +230,7 @@ export class LoginGate {
       this.#hasIdlePools && (isLoggingIn(pool) || monotonic() < wakesUntil);
     let limits: Promise<LimitCheck> | undefined;
     let narrowedTo: number | undefined;
+    let checksWithoutLogin = 0;
     const haveLoggedIn = async (): Promise<boolean> => {
       if (interrupt.aborted) return true;
       const servers = await this.#console.ask('SHOW SERVERS', signal);
@@ -227,10 +239,11 @@ export class LoginGate {
       const all = await this.#console.ask('SHOW POOLS', signal);
       const left = all.filter((pool) => pools.has(poolOf(pool)) && (hasWaiting(pool) || isWaking(pool)));
       if (left.length === 0) return true;
-      if (!hasMoved && served.length > 0) await this.#gate.spare(served);
+      if (served.length > 0) await this.#gate.spare(served);
       if (left.some((pool) => hasWaiting(pool) && isLoggingIn(pool))) return false;
       const isAtLimit = await (limits ??= readConnectionLimits(this.#console, signal));
-      if (left.some((pool) => hasWaiting(pool) && !isAtLimit(pool, servers))) return false;
+      const isLoginDue = left.some((pool) => hasWaiting(pool) && !isAtLimit(pool, servers));
+      if (isLoginDue && ++checksWithoutLogin < CHECKS_UNTIL_REFUSED) return false;
       // At a limit, only a waiting client makes PgBouncer free a connection.
       const pending = left.filter(
         (pool) => hasWaiting(pool) || isLoggingIn(pool) || !isAtLimit(pool, servers),
@@ -238,7 +251,7 @@ export class LoginGate {
       if (pending.length === 0) return true;
       // A new connection may belong to an idle pool.
       if (pending.length === narrowedTo || (!hasMoved && !pending.every(hasWaiting))) return false;
-      // An idle pool, or one at a connection limit, may take long. Only its own clients stay delayed for it.
+      // A pool that is idle, refused, or at a connection limit may take long. Only its own clients stay delayed for it.
       await this.#gate.narrow(pending.flatMap((pool) => pools.get(poolOf(pool)) ?? []));
       narrowedTo = pending.length;
       return false;

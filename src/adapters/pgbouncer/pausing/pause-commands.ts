@@ -1,7 +1,7 @@
 import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import type { Bouncer, PauseScope } from '../../../domain/routing/bouncer.js';
 import { inLanes } from '../../../util/tasks/lanes.js';
-import { sleep, withLinkedSignal } from '../../../util/time/deadline.js';
+import { runWithDeadline, sleep, withLinkedSignal } from '../../../util/time/deadline.js';
 import { until } from '../../../util/time/until.js';
 import type { PgBouncerConnections } from '../connections.js';
 import {
@@ -22,6 +22,9 @@ const NOT_PAUSED = 'pooler is not paused/suspended';
 const DATABASE_NOT_PAUSED = 'is not paused';
 /** The answer to PAUSE or RESUME of a database that does not exist. */
 const NO_DATABASE = 'no such database';
+
+/** In ms. Longer than the packet rule lasts. */
+const FINISH_TIMEOUT = 4_000;
 
 const DRAIN_CHECK_INTERVAL = 5;
 
@@ -82,6 +85,7 @@ export class PauseCommands {
 
   async pause(scope: PauseScope, signal: AbortSignal): Promise<void> {
     await this.#resuming;
+    const wasPaused = this.isPaused;
     this.#paused = scope;
     const commands = pauseCommands(scope);
     const sent = new Set<string>();
@@ -104,7 +108,10 @@ export class PauseCommands {
       // There is nothing to undo if pgcm sent no PAUSE, or if PgBouncer refused the only PAUSE.
       const isRefused = commands.length === 1 && !isAnswered && hasCode(error, 'refused');
       if (sent.size === 0 || isRefused) throw error;
-      throw await this.#undo(error);
+      if (!wasPaused) throw await this.#undo(error);
+      // The earlier pause stays. With this answer, PgBouncer has read the PAUSE, so no RESUME can overtake it.
+      await this.#console.ask('SHOW VERSION', never).catch(() => undefined);
+      throw error;
     }
   }
 
@@ -186,6 +193,14 @@ export class PauseCommands {
     );
     this.#resuming = Promise.allSettled([resuming]).then(() => undefined);
     return resuming;
+  }
+
+  finishResume(signal: AbortSignal): Promise<void> {
+    const what = `PgBouncer at ${this.#bouncer.name}: waiting for the logins after a pause`;
+    return runWithDeadline(what, FINISH_TIMEOUT, signal, async (on) => {
+      await this.#gate?.opening;
+      await this.#bouncer.waker.suspend(on);
+    });
   }
 
   async #resume(signal: AbortSignal): Promise<'resumed' | 'was-not-paused'> {

@@ -76,6 +76,14 @@ export class PauseExecutor {
     this.#unresumed.clear();
   }
 
+  /** Call this before the process exits. Logs errors. */
+  async finishResume(): Promise<void> {
+    const { signal } = new AbortController();
+    await Promise.all(
+      this.#options.bouncers.map((one) => this.#logErrors(one, async (on) => one.finishResume?.(on), signal)),
+    );
+  }
+
   get hasUnresumed(): boolean {
     return this.#unresumed.size > 0;
   }

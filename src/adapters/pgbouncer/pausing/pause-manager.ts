@@ -144,6 +144,7 @@ export class PauseManager implements Service {
     });
     this.#executor.close();
     clearTimeout(this.#nextCheck);
+    await this.#executor.finishResume();
   }
 
   /**

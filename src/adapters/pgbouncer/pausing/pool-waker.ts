@@ -25,8 +25,8 @@ export class PoolWaker {
   readonly #console: ConsoleClient;
   readonly #overrides: Overrides;
   readonly #adminDatabase: string;
-  /** The pools whose connections a pause has closed. */
-  readonly #emptied = new Set<string>();
+  /** The pools whose connections a pause has closed, and until when that counts. */
+  readonly #emptied = new Map<string, Milliseconds>();
   #rules: readonly LoginRule[] = [];
   #endsAt: Milliseconds | undefined;
 
@@ -40,8 +40,8 @@ export class PoolWaker {
     this.#rules = rules;
   }
 
-  noteEmptied(pools: Iterable<string>): void {
-    for (const pool of pools) this.#emptied.add(pool);
+  noteEmptied(pools: Iterable<string>, countsFor: Milliseconds = Infinity): void {
+    for (const pool of pools) this.#emptied.set(pool, monotonic() + countsFor);
   }
 
   /**
@@ -49,7 +49,7 @@ export class PoolWaker {
    * @returns the idle pools that the pause has emptied, or none if `begin` could harm another pool
    */
   choose(clients: readonly ConsoleRow[], databases: readonly ConsoleRow[]): readonly string[] {
-    const emptied = new Set(this.#emptied);
+    const emptied = new Set([...this.#emptied].filter(([, end]) => end > monotonic()).map(([pool]) => pool));
     this.#emptied.clear();
     const used = new Set(clients.map(poolOf));
     const waiting = new Set(clients.filter(({ state }) => state === 'waiting').map(poolOf));

@@ -223,6 +223,11 @@ it("PgBouncer's template from an earlier cluster gets the new port", async () =>
   );
 });
 
+it("a template that leads to the primary's PgBouncer keeps that port", async () => {
+  const chained = await newTemplate('app', 6432);
+  assert.equal(withServerPort(chained, 5432), chained);
+});
+
 it('a restore names the values of the kit that it drops unasked', async () => {
   const secrets = newSecrets('17', { dataDirectory: '/srv/old', configFile: '', port: 5433 });
   const backup = { kit: '', secrets, isClone: false, endsEarly: false, flags: [] };

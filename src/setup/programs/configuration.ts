@@ -194,6 +194,8 @@ export function bouncerTemplate(example: string, host: 'database' | 'app', port:
 /** Gives a template from `bouncerTemplate` another port of PostgreSQL. Entries for other servers keep theirs. */
 export function withServerPort(template: string, port: number): string {
   const [, earlier] = /^\* = host=\{\{\.Host\}\} port=(\d+)/m.exec(template) ?? [];
+  // Such an entry leads to another host's PgBouncer on purpose.
+  if (Object.values<number>(ports).includes(Number(earlier))) return template;
   return template.replace(/^([^;\n]*\}\} port=)(\d+)/gm, (entry, start: string, found: string) =>
     found === earlier ? `${start}${port}` : entry,
   );

@@ -180,6 +180,21 @@ describe('the refresh of a clone', () => {
     await eventually(async () => (await clone.ask('SHOW archive_command')) === NO_ARCHIVE, patiently);
   });
 
+  it("admits the clone's proxies without its command, although production has no role for them", async () => {
+    const proxy = `SELECT rolpassword FROM pg_authid WHERE rolname = 'pgcm_proxy' AND has_function_privilege(oid, 'pgcm.clients()', 'EXECUTE')`;
+    const [hash, command] = [await clone.ask(proxy), new AbortController()];
+    assert.match(String(hash), /^SCRAM/);
+    await clone.ask(`INSERT INTO t VALUES ('staging')`);
+    const interrupted = refresh(clone, [], 'kit', command.signal);
+    await untilRestoring(clone);
+    command.abort();
+    await interrupted;
+    // A dry run waits for the earlier refresh.
+    assert.match(await refresh(clone, ['--dry-run']), /^0 /);
+    await assertRows('first');
+    assert.equal(await clone.ask(proxy), hash);
+  });
+
   it('works from a standby of a clone with backups, after production has raised a limit', async () => {
     const [second, third] = [staging.add(), staging.add()];
     for (const member of [second, third]) member.start();

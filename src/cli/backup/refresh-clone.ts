@@ -44,8 +44,8 @@ export async function refreshClone(context: CommandContext<'init'>, system: Syst
   };
   const wish = { kit, target, member: host.name, isForced: config.force };
   if ((await requestRefresh(requesting, system, wish)) !== 0) return 1;
-  // The data of a source that was set up by hand lacks the roles of `pgcm init`.
-  if (!config['dry-run'] && (await sql(system, secrets.place, `SELECT to_regrole('pgcm_proxy')`)) === '')
+  // As in a new clone: a source that was set up by hand lacks the rest of what `pgcm init` creates.
+  if (!config['dry-run'] && (await sql(system, secrets.place, 'SELECT pg_is_in_recovery()')) === 'f')
     await createRoles(system, secrets);
   printResult(context, { result: config['dry-run'] ? 'planned' : 'done', ...host, kind: 'database' }, [
     { what: 'refresh the clone' },

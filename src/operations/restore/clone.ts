@@ -1,4 +1,5 @@
 import { Pauses } from '../../adapters/postgres/archive/archive-pauses.js';
+import { CREATE_CLIENTS_FUNCTION } from '../../adapters/postgres/client/clients.js';
 import { textOf, type Row } from '../../adapters/postgres/client/connection.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
@@ -25,6 +26,14 @@ const DATABASES =
 
 /** `pgcm init` gives pgcm_proxy a new password later. */
 const OWN_ROLES = `SELECT rolname::text AS name FROM pg_authid WHERE rolname IN ('pgcm_proxy', 'pgcm_import')`;
+
+/** A source that was set up by hand lacks what the clone's running proxies need. The primary adds the other grants. */
+const ADMIT_PROXIES = `
+  DO $$ BEGIN IF to_regrole('pgcm_proxy') IS NULL THEN CREATE ROLE pgcm_proxy LOGIN; END IF; END $$;
+  ${CREATE_CLIENTS_FUNCTION}
+  GRANT CONNECT ON DATABASE postgres TO pgcm_proxy;
+  GRANT USAGE ON SCHEMA pgcm TO pgcm_proxy;
+  GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy`;
 
 /** The hash of each role's password, or NULL. The names and the hashes are quoted for SQL. */
 export type RolePasswords = ReadonlyMap<string, string>;
@@ -63,6 +72,7 @@ export async function detachDatabases(
     ))
       foreignServers.push(`${name} in ${database}`);
   }
+  if (own.has('pgcm_proxy')) await server.query(writing(ADMIT_PROXIES), signal);
   for (const role of await names(OWN_ROLES))
     await server.query(writing(`ALTER ROLE ${role} PASSWORD NULL`), signal);
   const restored = await readPasswords((sql) => server.query(sql, signal));

@@ -1,4 +1,5 @@
 import { env, execPath } from 'node:process';
+import { CREATE_CLIENTS_FUNCTION } from '../../adapters/postgres/client/clients.js';
 import { missingGrantsQuery } from '../../adapters/postgres/settings/privileges.js';
 import type { CoordinationStore } from '../../domain/cluster/coordination.js';
 import { PgcmError } from '../../domain/errors.js';
@@ -149,16 +150,7 @@ export async function createRoles(system: System, secrets: ClusterSecrets): Prom
   await run(`${PROTECT_PASSWORDS}
     ${create('pgcm_proxy', passwords.proxy)}
     ALTER ROLE pgcm_proxy PASSWORD '${passwords.proxy}';
-    DO $once$ BEGIN
-      IF to_regprocedure('pgcm.clients()') IS NULL THEN
-        CREATE FUNCTION pgcm.clients(OUT name text, OUT secret text) RETURNS SETOF record
-          LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-          AS $$ SELECT rolname, rolpassword FROM pg_authid
-                WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication AND rolname !~ '^pgcm'
-                  AND rolpassword LIKE 'SCRAM-SHA-256$%' AND (rolvaliduntil IS NULL OR rolvaliduntil > now()) $$;
-      END IF;
-    END $once$;
-    REVOKE ALL ON FUNCTION pgcm.clients() FROM PUBLIC;
+    ${CREATE_CLIENTS_FUNCTION}
     -- One transaction, because pgcm supervise makes the same grants as soon as the role has the schema.
     BEGIN;
     GRANT CONNECT ON DATABASE postgres TO pgcm_proxy;

@@ -19,3 +19,16 @@ export async function askClients(primary: Session): Promise<readonly (ClientRole
     return why === undefined ? { name, secret: textOf(row['secret']) } : { name, why };
   });
 }
+
+/** An administrator may have redefined the function, so an existing one stays. */
+export const CREATE_CLIENTS_FUNCTION = `
+  DO $once$ BEGIN
+    IF to_regprocedure('pgcm.clients()') IS NULL THEN
+      CREATE FUNCTION pgcm.clients(OUT name text, OUT secret text) RETURNS SETOF record
+        LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+        AS $$ SELECT rolname, rolpassword FROM pg_authid
+              WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication AND rolname !~ '^pgcm'
+                AND rolpassword LIKE 'SCRAM-SHA-256$%' AND (rolvaliduntil IS NULL OR rolvaliduntil > now()) $$;
+    END IF;
+  END $once$;
+  REVOKE ALL ON FUNCTION pgcm.clients() FROM PUBLIC;`;

@@ -398,7 +398,7 @@ export const argumentTexts: Readonly<Partial<Record<Topic, string>>> = {
   'hand-over-port': 'FILE',
   'recover-data': 'ACTION',
   follow: 'ACTION',
-  backup: 'ACTION [REPOSITORY]',
+  backup: 'ACTION [LOCATION]',
   maintenance: '[MEMBER]',
   operations: '[ID]',
   cancel: 'ID',

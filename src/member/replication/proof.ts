@@ -176,7 +176,7 @@ async function untilItWaits(
 /**
  * Waits until the standbys have flushed everything that this primary has flushed so far. A standby that is still on an
  * old timeline can report a high flush position without having this primary's WAL. So this function also checks that
- * this primary has really sent the WAL to each standby (see hasDiverged in domain/replication.ts).
+ * this primary has really sent the WAL to each standby (see hasDiverged in domain/replication/replication.ts).
  * @returns the position up to which this primary had flushed WAL when the wait began
  */
 async function untilFlushed(

@@ -1,4 +1,4 @@
-// The failover API on the simulated network, in place of src/grpc/.
+// The failover API on the simulated network, in place of src/adapters/grpc/.
 import { parseAddress } from '../../../src/domain/address.js';
 import { PgcmError } from '../../../src/domain/errors.js';
 import type { NodeApi, NodeService } from '../../../src/domain/cluster/node-api.js';

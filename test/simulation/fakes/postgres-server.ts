@@ -24,7 +24,7 @@ import { askOnce, Session, type Login } from './postgres-sessions.js';
 import { Data, FLUSHES, positionOf, Postmaster } from './postgres.js';
 import type { ServerProcess } from '../../../src/domain/checks/server-access.js';
 
-/** The limits of src/postgres/server/. */
+/** The limits of src/adapters/postgres/. */
 const LIMITS = { start: 5_000, promotion: 60_000, fast: 60_000, immediate: 500, stall: 1_000, margin: 250 };
 
 /** The setting that needs a restart. */

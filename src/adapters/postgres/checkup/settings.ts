@@ -53,7 +53,7 @@ export async function comparableSettings(
     const name = textOf(row['name']);
     // With any other source, pgcm's own session, its role or the command line hides the configured value.
     const isHidden = row['source'] !== 'configuration file';
-    // pgcm pauses some settings for a while, to protect the WAL archive: see ../server/archive-pauses.ts.
+    // pgcm pauses some settings for a while, to protect the WAL archive: see ../archive/archive-pauses.ts.
     const isPaused = row['has_note'] === true || textOf(row['value']).startsWith(PAUSED_COMMAND);
     const isForSlots = row['is_copying'] === true && SWITCHES.includes(name);
     if (isPaused || isForSlots || (isHidden && inFiles === undefined)) {

@@ -1,4 +1,4 @@
-/** The layouts of docs/high-availability.md. The diagnostics are the figures of that page. */
+/** The layouts of docs/high-availability.md. The diagnostics show what the distance costs. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -29,11 +29,12 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   const system = new System(signal);
   if (await isFollower(system)) return leaveFollower(system, config['dry-run'], stdout);
   const name = await joinedName(system, memberName(config));
+  const kept = describeKept(await keptCommitsFile({ stateDirectory: places.state, member: name }).read());
+  if (kept !== undefined) stdout.write(`${farewellWarning(kept)}\n\n`);
   const etcd = await openEtcd(config, silentLog);
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
   const data = config['postgres-data-dir'];
   const isWitness = await system.exists(places.witness);
-  const kept = describeKept(await keptCommitsFile({ stateDirectory: places.state, member: name }).read());
   const given = { name, etcd, isExternalEtcd, log: silentLog, signal };
   const waiter = jobWaiter(etcd, config['etcd-postgres-master-key'], stdout, signal);
   const job = { kind: isWitness ? 'etcd-change' : 'leave', host: name } as const;
@@ -54,7 +55,6 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
     if (config['dry-run']) {
       stdout.write(`pgcm would remove ${name} from the cluster:\n\n`);
       showPlan(steps, stdout);
-      if (kept !== undefined) stdout.write(`\n${farewellWarning(kept)}\n`);
       return 0;
     }
     // No job depends on an application host, or on a removed one.

@@ -1,0 +1,27 @@
+import assert from 'node:assert/strict';
+import files from 'node:fs/promises';
+import { syncBuiltinESMExports } from 'node:module';
+import process from 'node:process';
+import { it } from 'node:test';
+import type { CommandContext } from '../../src/cli/context.js';
+import { run } from '../../src/cli/setup/leave.js';
+import { System } from '../../src/setup/system.js';
+
+it('leave warns of kept commits before it turns to etcd', async (t) => {
+  t.mock.method(process as { getuid(): number }, 'getuid', () => 0);
+  t.mock.method(System.prototype, 'exists', () => Promise.resolve(false));
+  t.mock.method(System.prototype, 'read', () => Promise.resolve(undefined));
+  t.mock.method(files, 'readFile', () => Promise.resolve('a damaged note of kept commits'));
+  syncBuiltinESMExports();
+  t.after(() => {
+    t.mock.restoreAll();
+    syncBuiltinESMExports();
+  });
+  // The first output ends the command, which has no options for etcd either. So no step can touch this host.
+  const stdout = { write: (text: string) => assert.fail(text) };
+  const context = { config: { 'member-name': 'pg02' }, signal: t.signal, stdout };
+  await assert.rejects(
+    run(context as unknown as CommandContext<'leave'>),
+    /WARNING: pg02 may have commits.*only copy/,
+  );
+});

@@ -7,7 +7,7 @@ import { maintain } from './kinds/maintain.js';
 import { rebuild } from './kinds/rebuild.js';
 import { reload } from './kinds/reload.js';
 import { restart } from './kinds/restart.js';
-import { restore } from './kinds/restore.js';
+import { afterCancel, restore } from './kinds/restore.js';
 import { switchover } from './kinds/switchover.js';
 import { upgrade } from './kinds/upgrade.js';
 import {
@@ -99,8 +99,8 @@ function choose(world: World): Next {
   // Clients that wait for an upgrade must first get a primary again.
   if (operation.isCancelled && !cleansUp && !holdsClients(operation) && operation.phase !== 'undone') {
     if (world.operation.isDryRun) return end('cancelled', 'a dry run changes nothing');
-    if (operation.kind === 'restore' && operation.phase === 'prepare')
-      return end('cancelled', 'the cluster keeps its present data');
+    if (operation.kind === 'restore' && hasBegun)
+      return end('cancelled', afterCancel({ ...world, operation }));
     return end('cancelled', hasBegun ? 'the steps so far stay in effect' : 'the operation had not begun');
   }
   if (maintenance) {

@@ -122,9 +122,7 @@ export const restore: Planner<'restore'> = {
     if (isRefresh(world.operation) && world.members.every((name) => present(world).includes(name)))
       return discard(world);
     const backup = spec.backup === undefined ? '' : ', and a new backup begins';
-    const kept = `${spec.restored?.keeper ?? ''} keeps the data that this has replaced. To return to it: pgcm restore --undo. To delete it: pgcm restore --discard`;
-    const data = world.operation.action === 'undo' ? 'the data from before the restore' : 'the restored data';
-    return end('done', `all members have ${data}${backup}. ${kept}`);
+    return end('done', `all members have ${newData(world)}${backup}. ${wayBack(world)}`);
   },
 
   discard(world) {
@@ -142,6 +140,25 @@ export const restore: Planner<'restore'> = {
     });
   },
 };
+
+const newData = ({ operation }: WorldOf<'restore'>): string =>
+  operation.action === 'undo' ? 'the data from before the restore' : 'the restored data';
+
+const wayBack = ({ spec }: WorldOf<'restore'>): string =>
+  `${spec.restored?.keeper ?? ''} keeps the data that this has replaced. To return to it: pgcm restore --undo. To delete it: pgcm restore --discard`;
+
+/** Says which data the clients use if the operation is cancelled now. */
+export function afterCancel(world: WorldOf<'restore'>): string {
+  const { phase, to } = world.operation;
+  if (phase === 'discard')
+    return `clients use ${isRefresh(world.operation) ? 'the new data' : 'the present data'}, and the old data may be deleted already`;
+  // A swap that has begun goes on, and only its answer would tell.
+  if (phase === 'swap' && answerOf(world, to)?.problem !== '')
+    return `${to} may have replaced its data already. If so, clients now use ${newData(world)}, and pgcm restore --undo takes that back. Check the data once pgcm status shows a primary`;
+  return phase === 'swap' || phase === 'start' || phase === 'follow'
+    ? `the data was replaced already, so clients now use ${newData(world)}. ${wayBack(world)}`
+    : 'the cluster keeps its present data';
+}
 
 function discard(world: WorldOf<'restore'>): Next {
   const refusal = refuseAbsent(world, world.members);

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, it } from 'node:test';
 import type { PgBackRest } from '../../src/adapters/pgbackrest/pgbackrest.js';
 import type { Coordination } from '../../src/domain/cluster/coordination.js';
+import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import { Tasks, type TaskParts } from '../../src/operations/backup/tasks.js';
 import { MemberData } from '../../src/operations/restore/member-data.js';
 import { LocalUpgrade, type UpgradeParts } from '../../src/operations/upgrade/local.js';
@@ -93,6 +94,25 @@ it('kept data goes only with consent, and only that of the command', async () =>
     await drop(flag);
     assert.deepEqual([folders.filter((one) => disk.has(one)), disk.hasTables], [[left], true]);
   }
+});
+
+it('an upgrade keeps what an earlier one has kept of the same data, until --finish', async () => {
+  const parts = { server: { stop: () => Promise.resolve() } } as unknown as UpgradeParts;
+  const [upgrade, known] = [new LocalUpgrade(disk.options, parts), {} as Coordination];
+  const files = [
+    'data.pgcm-v15-7/base/earlier',
+    'data.pgcm-v15-7-2/base/table',
+    'fast/pgcm-1/PG_15_1/table',
+  ] as const;
+  const left = (): readonly string[] => files.filter((file) => disk.has(file));
+  disk.put(files[0]);
+  disk.put('data/global/pg_control', Buffer.from([7, 0, 0, 0, 0, 0, 0, 0]));
+  for (const run of ['first', 'repeated']) {
+    await upgrade.settle({ system: '8' } as Entitlement, known, never);
+    assert.deepEqual(left(), files, run);
+  }
+  await upgrade.carryOut('forget', operationOf('upgrade', { flags: ['finish'] }), known, never);
+  assert.deepEqual(left(), []);
 });
 
 it('a lost host whose commits were not counted keeps its data without consent', async () => {

@@ -15,7 +15,7 @@ import { exchangeData, finishExchange } from '../../adapters/postgres/disk/excha
 import { exists, INSIDE, WAL } from '../../adapters/postgres/disk/layout.js';
 import { dropData, dropRetired } from '../../adapters/postgres/disk/places.js';
 import { FOR_HOST, Room, type Need } from '../../adapters/postgres/disk/room.js';
-import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
+import { sideFolder, unusedVersionFolder } from '../../adapters/postgres/disk/side-folders.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { copyAhead } from '../../adapters/postgres/process/program-watch.js';
 import { saveConfiguration } from '../../adapters/postgres/data/own-configuration.js';
@@ -175,11 +175,12 @@ export class LocalUpgrade {
     if (!(await isReady()) && upgraded?.system === record.system && own === upgraded.former.system)
       await this.#catchUp(tools, upgraded, known);
     const next = (await isReady()) ? staged : undefined;
-    const aside = await sideFolder(
-      this.#options,
-      own === undefined ? 'old' : `v${await versionIn(data)}-${own}`,
-    );
+    const aside =
+      own === undefined
+        ? await sideFolder(this.#options, 'old')
+        : await unusedVersionFolder(this.#options, await versionIn(data), own);
     await saveConfiguration(this.#options);
+    // This finds no kept data, only what an interrupted deletion has left.
     await dropRetired(this.#options, aside);
     // Both versions share their files, so a start of the old one would damage the new one.
     if (next !== undefined) await ifExists(moveTree(join(data, CONTROL), join(data, DISABLED_CONTROL)));

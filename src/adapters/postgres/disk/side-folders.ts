@@ -24,7 +24,7 @@ export type SideName =
   | `v${number}-${string}`;
 
 export const KEPT = /^kept-\w+$/;
-export const FORMER_VERSION = /^v\d+-\d+$/;
+export const FORMER_VERSION = /^v\d+-\d+(-\d+)?$/;
 
 const prefixesOf = (data: string): readonly [string, string] => [`${data}.pgcm-`, join(data, INSIDE)];
 
@@ -33,6 +33,14 @@ export async function sideFolder({ dataDirectory }: Place, name: SideName): Prom
   const [beside, inside] = prefixesOf(data);
   for (const prefix of [inside, beside]) if (await exists(prefix + name)) return prefix + name;
   return ((await canBuildBeside(data)) ? beside : inside) + name;
+}
+
+/** A new folder for the data of another version. If an earlier upgrade has kept one of that name, it gets a number. */
+export async function unusedVersionFolder(place: Place, version: number, system: string): Promise<string> {
+  for (let number = 1; ; number += 1) {
+    const folder = await sideFolder(place, `v${version}-${system}${number === 1 ? '' : `-${number}`}`);
+    if (!(await exists(folder))) return folder;
+  }
 }
 
 /** The existing side folders with such a name. */

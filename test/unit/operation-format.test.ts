@@ -6,6 +6,7 @@ import { declaration, flagNames } from '../../src/config/options.js';
 import { expiryHold } from '../../src/domain/backup/backup-retention.js';
 import { switchoverOptionNames } from '../../src/domain/operations/requests.js';
 import { Orders, type OrdersOptions } from '../../src/member/act/orders.js';
+import { FakeLog } from '../fakes/log.js';
 import { SimulatedCluster } from '../fakes/operated-cluster.js';
 import { operationOf } from '../support/operations.js';
 
@@ -145,6 +146,23 @@ describe('an operation of a later release', () => {
     assert.equal(ordersIn(restore()).open?.kind, 'swap');
     const { open, answer, isHalted } = ordersIn(restore('one-table'));
     assert.deepEqual([open, answer, isHalted], [undefined, undefined, true]);
+  });
+
+  it('makes a member say once what it does not know', () => {
+    const warnings = (operations: unknown) => {
+      const [log, task] = [new FakeLog(), { keepOnly: () => undefined }];
+      const shared = { coordination: { operations } };
+      const orders = new Orders({ member: 'a', shared, task, log } as unknown as OrdersOptions);
+      orders.wake();
+      orders.wake();
+      return log.of('operation.error').map((line) => line['error']);
+    };
+    assert.deepEqual(warnings(restore()), []);
+    assert.deepEqual(warnings(restore('one-table')), [
+      'this pgcm does not know the flag "one-table" of "restore"',
+    ]);
+    const newOrder = read({ phase: 'begin', orders: [{ id: '1', member: 'a', kind: 'drain' }] });
+    assert.deepEqual(warnings([newOrder]), ['this pgcm does not know its order']);
   });
 
   it('keeps backups from expiring', () => {

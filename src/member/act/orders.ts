@@ -73,8 +73,8 @@ export class Orders {
   }
 
   /**
-   * The order that this member has yet to carry out. In an operation that it does not understand, it stays silent: a
-   * planner could take any answer for work that is done.
+   * The order that this member has yet to carry out. In an operation that it does not understand, it gives no answer:
+   * a planner could take one for work that is done.
    */
   get open(): Order | undefined {
     if (this.#ordered?.operation.kind === 'unknown') return undefined;
@@ -129,6 +129,22 @@ export class Orders {
   wake(): void {
     if (this.#obeying !== undefined && this.#obeying.id !== this.#given?.id) this.#obeying.withdrawn.abort();
     void this.#options.task.keepOnly(this.#given?.id);
+    this.#warnIfUnknown();
+  }
+
+  #warnIfUnknown(): void {
+    const ordered = this.#ordered;
+    if (ordered === undefined) return;
+    const { operation, order } = ordered;
+    if (operation.kind !== 'unknown' && order.kind !== 'unknown') return;
+    if (!this.#problems.isNew('unknown', operation.id)) return;
+    const { member, log } = this.#options;
+    const part = operation.kind === 'unknown' ? operation.unknownPart : 'its order';
+    log.warn(
+      events.operationError,
+      { id: operation.id, operation: operation.summary, error: `this pgcm does not know ${part}` },
+      `${member} cannot take part in an operation of a newer pgcm. Upgrade pgcm on ${member}, or run: pgcm cancel ${operation.id}`,
+    );
   }
 
   /** Carries out the open order with `work`, which is aborted if the order is withdrawn. */

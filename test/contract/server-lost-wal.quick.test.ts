@@ -6,10 +6,10 @@ import { LocalRoleReader } from '../../src/adapters/postgres/client/local-role.j
 import { compareReplay } from '../../src/adapters/postgres/data/compare.js';
 import { silentLog } from '../../src/domain/log.js';
 import { PostgresServer } from '../../src/adapters/postgres/server.js';
-import { parsePosition } from '../../src/domain/replication/wal-position.js';
+import { formatPosition, parsePosition } from '../../src/domain/replication/wal-position.js';
 import { ownWal } from '../../src/operations/recovery/own-wal.js';
 import { eventually } from '../support/eventually.js';
-import { nextSector, spoil } from './bad-sector.js';
+import { nextSector, spoil, type Sector } from './bad-sector.js';
 import type { Member } from './server-member.js';
 import { disconnect, diverge, Members, startAsStandbyOf } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
@@ -113,6 +113,38 @@ describe("what a member's files say about its WAL", () => {
       );
     assert.deepEqual([await hasRecordUpTo(end + 16n), await hasRecordUpTo(received)], [false, true]);
   });
+
+  for (const [what, spoiled, expected] of [
+    ['is half of a sound record', undefined, false],
+    ['is followed by a torn write', 40_000n, false],
+    ['has a bad sector', 0n, true],
+    ['was recycled', undefined, true],
+  ] as const)
+    it(`a dropped tail that ${what} ${expected ? 'may have a' : 'has no'} complete record`, async () => {
+      const { old, next } = await members.startPair();
+      await disconnect(next);
+      const write = (bytes: number): string => `pg_logical_emit_message(true, 'test', repeat('x', ${bytes}))`;
+      const begin = await old.ask(`SELECT (ARRAY[${write(20_000)}, ${write(60_000)}])[1]`);
+      const fork = parsePosition(String(begin)) ?? assert.fail();
+      const place = formatPosition(fork + (spoiled ?? 0n));
+      const sector = (await old.ask(`SELECT to_json(pg_walfile_name_offset('${place}'))`)) as Sector;
+      if (what === 'was recycled')
+        for (const sql of [
+          'SELECT pg_switch_wal()',
+          'SELECT txid_current()',
+          'SELECT pg_switch_wal()',
+          'CHECKPOINT',
+        ])
+          await old.ask(sql);
+      await old.end('SIGQUIT');
+      const data = old.options.dataDirectory;
+      if (what === 'was recycled') rmSync(join(data, 'pg_wal', sector.file_name), { force: true });
+      if (spoiled !== undefined) spoil(data, sector);
+      const timeline = await ownWal(old.options).timeline(never);
+      const tail = { first: timeline, last: timeline, fork, received: fork + 20_000n };
+      assert.equal(await ownWal(old.options).hasRecordIn(tail, never), expected);
+      assert.equal(await ownWal(next.options).hasRecordIn(tail, never), false, 'on a member that is behind');
+    });
 
   for (const place of ['within a file', 'in a new file'])
     it(`offers no WAL that a standby has written outside the cluster, ${place}`, async () => {

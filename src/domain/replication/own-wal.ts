@@ -36,7 +36,7 @@ export interface MemberWal {
     onProgress?: (position: bigint) => void,
   ): Promise<bigint>;
 
-  /** Whether the files have a complete record within this tail. */
+  /** Whether the files have a complete record within this tail. Also true if WAL that is damaged or gone may have had one. */
   hasRecordIn(tail: DroppedTail, signal: AbortSignal): Promise<boolean>;
 
   /** How far `primary` has flushed WAL. Undefined unless it is the primary of this timeline. */

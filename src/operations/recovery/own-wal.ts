@@ -20,6 +20,7 @@ import type { TimelineSwitch } from '../../domain/replication/wal-position.js';
 import type { DroppedTail } from '../../domain/replication/entitlement.js';
 import { LocalWal } from '../../adapters/postgres/wal/local-wal.js';
 import { isSound, mayHideCommits, readWal, type WalEnding } from '../../adapters/postgres/wal/wal-reader.js';
+import { hasPage } from '../../adapters/postgres/wal/wal-pages.js';
 import { SEGMENT_HEADER } from '../../adapters/postgres/wal/wal-format.js';
 
 export function ownWal(options: ServerOptions): MemberWal {
@@ -102,10 +103,17 @@ async function hasRecordIn(
   { first, fork, received }: DroppedTail,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const { segmentSize } = (await WalFiles.open(options, signal)).control;
+  const { segmentSize, checkpoint } = (await WalFiles.open(options, signal)).control;
   const source = new LocalWal(options.dataDirectory, segmentSize).source(first);
-  const { end } = await readWal(source, fork, { signal, until: fork + 1n });
-  return fork < end && end <= received;
+  const oneRecord = { signal, until: fork + 1n };
+  const ending = await readWal(source, fork, oneRecord);
+  if (ending.end > fork) return ending.end <= received;
+  // The data has passed the fork, so the record there is recycled or damaged.
+  if (checkpoint > fork) return true;
+  if (!mayHideCommits(ending)) return false;
+  if (!(await hasPage(source, fork).catch(() => false))) return true;
+  // A power cut can tear what the primary wrote after the tail. Nobody has confirmed that.
+  return (await readWal(source, fork, { ...oneRecord, written: received })).why === 'damage';
 }
 
 async function commitsMissingOn(

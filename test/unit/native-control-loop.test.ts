@@ -122,6 +122,21 @@ describe('the loop that runs PostgreSQL', () => {
     await running;
   });
 
+  for (const [what, change, expected] of [
+    [
+      'leaves the record before a restart at damaged WAL',
+      { stream: 'stuck' },
+      ['leave the record', 'stop fast'],
+    ],
+    ['stays in the record during another restart', { needsRestart: true }, ['stop fast']],
+  ] as const)
+    it(what, async () => {
+      failures.set('stop fast', new Error('ends the iteration'));
+      view = { ...standby, ...change };
+      await eventually(() => did.includes('stop fast'));
+      assert.deepEqual(did.slice(0, expected.length), expected);
+    });
+
   it("does not report the state from before a director's order as known", async () => {
     stop.abort();
     await running;

@@ -14,6 +14,7 @@ import { decide, type Action, type DecisionName, type View } from '../decide/dec
 import { CatchUp } from '../duties/catch-up.js';
 import { Deaths } from '../duties/deaths.js';
 import type { Handover } from './handover.js';
+import { leaveRecord } from './leave-record.js';
 import type { LocalView } from '../observe/local-view.js';
 import type { Observer } from '../observe/observer.js';
 import { becomePrimary, type PromotionOptions } from './promotion.js';
@@ -279,7 +280,7 @@ export class ControlLoop implements Service {
   }
 
   async #carryOut(action: Action, view: View, local: LocalView, signal: AbortSignal): Promise<void> {
-    const { server, shared, observer, orders } = this.#options;
+    const { member, store, server, shared, observer, orders } = this.#options;
     const primary = shared.trusted?.primary ?? '';
     switch (action) {
       case 'wait':
@@ -298,6 +299,9 @@ export class ControlLoop implements Service {
         await server.stop('immediate', signal);
         return;
       case 'restart':
+        // PostgreSQL forgets how far it had received WAL. A promotion would then not notice what it lacks.
+        if (view.stream === 'stuck')
+          await leaveRecord(store, member, (reading) => shared.see(reading), signal);
         // The next iteration starts PostgreSQL.
         if (view.order === 'restart' || view.order === 'restart-primary') {
           const stop = async (on: AbortSignal): Promise<void> => {

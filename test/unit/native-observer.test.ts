@@ -726,6 +726,18 @@ describe('a member whose disk may have lost WAL', () => {
     assert.equal(await after(host), 'lost');
   });
 
+  for (const [walEnd, limit] of [
+    [0x1f0n, 30_000],
+    [0x200n, 30_000],
+    [0x208n, 90_000],
+  ] as const)
+    it(`while both replays stand still, it yields to ${walEnd} against 512 bytes for ${limit / 1_000} s`, async () => {
+      const host = await restarted('pg02');
+      says(host, 'pg01', { walEnd });
+      [host.role, host.files.end] = [at(0x180n, { readsOwnWal: true }), 0x200n];
+      assert.deepEqual([await after(host, limit - 500), await after(host)], ['restarted', 'lost']);
+    });
+
   describe('beside a member that cannot take over', () => {
     const third = listed('pg03', 1);
 
@@ -811,6 +823,40 @@ describe('a member whose disk may have lost WAL', () => {
         assert.deepEqual([await after(host, limit - 500), await after(host)], ['restarted', 'lost']);
       });
 
+    const delayed = { walOffer: 0x300n, unfit: 'recovery_min_apply_delay holds back its replay' };
+    const recovering = {
+      walOffer: 0x300n,
+      state: 'starting',
+      unfit: 'PostgreSQL does not accept connections yet',
+    };
+    const [behind, ahead] = [{ walEnd: 0x180n }, { walEnd: 0x280n }];
+    for (const [what, pg01, pg03, limit] of [
+      ['is delayed', behind, delayed, 30],
+      ['is delayed, and still reads its WAL', behind, { unfit: delayed.unfit }, undefined],
+      ['replays at full speed', behind, { walOffer: 0x300n }, undefined],
+      ['recovers from a crash', behind, recovering, undefined],
+      ['has nothing, beside a donor', { walEnd: 0n, walOffer: 0x300n }, { walOffer: 0x200n }, 30],
+      ['has nothing, beside a better candidate', ahead, { walOffer: 0x280n, walOfferFrom: 0x280n }, 90],
+    ] as const)
+      it(`${limit ? `waits ${limit} s` : 'keeps waiting'} while a member advances that ${what}`, async () => {
+        const host = await restarted('pg02');
+        let tookOver: number | undefined;
+        for (let second = 10; second <= 120 && tookOver === undefined; second += 10) {
+          hears(host, { pg01, pg02: { walEnd: 0x200n }, pg03: { ...pg03, progress: `at ${second}` } });
+          if ((await after(host, 5_000)) === 'lost') tookOver = second - 10;
+          await setTimeout(5_000);
+        }
+        assert.equal(tookOver, limit);
+      });
+
+    it('waits for the replay of an unfit donor that is entitled', async () => {
+      const host = await restarted('pg01');
+      for (const progress of ['1', '2', '3']) {
+        hears(host, { pg02: { walEnd: 0n, walOffer: 0x300n, unfit: 'it sorts differently', progress } });
+        assert.equal(await after(host, 20_000), 'fetch');
+      }
+    });
+
     it('turns to the next donor at once if the WAL of the first does not fit, and then takes over', async () => {
       const host = await restarted('pg02');
       const donor = async () => after(host).then(async () => (await host.look()).donor?.name);
@@ -876,6 +922,8 @@ describe('a member whose disk may have lost WAL', () => {
         hears(host, { pg02: { walEnd: 0x280n }, pg03: { progress: `part ${part}` } });
         assert.equal(await after(host, 5_000), 'restarted');
       }
+      hears(host, { pg02: { walEnd: 0x280n }, pg03: { walOffer: 0n } });
+      assert.equal(await after(host), 'restarted', 'and then leaves it time to claim');
     });
 
     it('that member reads again if a candidate turns up whose WAL reaches beyond the obstacle', async () => {

@@ -61,7 +61,9 @@ export function awaitedRivals(own: Contender, rivals: readonly Rival[]): readonl
     if (walEnd === undefined)
       return kind === 'candidate' ? quiet < HEARING_LIMIT : !isWitnessed && quiet < OFFER_LIMIT;
     if (kind === 'donor') return walEnd > end && standstill < HEARING_LIMIT;
-    return walEnd > (isReady ? end : 0n) && standstill < YIELDING_LIMIT;
+    if (walEnd > end) return standstill < YIELDING_LIMIT;
+    // It may be ready sooner. But it may also be waiting for this member.
+    return !isReady && walEnd > 0n && standstill < HEARING_LIMIT;
   });
 }
 

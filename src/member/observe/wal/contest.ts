@@ -113,8 +113,19 @@ export class WalContest {
       // A donor reads its files only when the figure of a candidate calls for it.
       const news = [timeline, walOffer, walOfferFrom, own.walEnd, longestWal(shared, record)];
       const offered = offerTo(own, walOffer, walOfferFrom);
-      return [{ name, kind: 'donor', walEnd: offered, quiet: this.#quiet(name, news, report?.progress) }];
+      const isUseful = walOffer === undefined || this.#isReplayAwaited(record, name, walOffer);
+      const quiet = this.#quiet(name, news, isUseful ? report?.progress : undefined);
+      return [{ name, kind: 'donor', walEnd: offered, quiet }];
     });
+  }
+
+  /** A donor that has restarted sends only what it has replayed. With recovery_min_apply_delay, that can take hours. */
+  #isReplayAwaited(record: Entitlement, donor: string, offer: bigint): boolean {
+    const { shared } = this.#options;
+    const { state, unfit } = shared.report(donor) ?? {};
+    // Every member is unfit while it starts, but PostgreSQL delays nothing until it accepts connections.
+    const mayBeDelayed = state === 'standby' && unfit !== undefined;
+    return offer > longestWal(shared, record) && (!mayBeDelayed || record.entitled.has(donor));
   }
 
   /** Earlier builds make no offer. */

@@ -32,7 +32,8 @@ export interface Director {
 
   /**
    * Called after each check of the local PostgreSQL.
-   * `problem` says why the control loop's last action failed. It is undefined if that action succeeded.
+   * `problem` says why the control loop's last action failed. It is undefined if that action succeeded, or only
+   * waits for a comparison with the primary.
    * `isTimeout` says that the action only took too long.
    */
   onReport(local: LocalView, doing: string, problem: string | undefined, isTimeout: boolean): void;

@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { after, beforeEach, describe, it } from 'node:test';
 import { eventually, stays } from '../support/eventually.js';
 import { AgentCluster } from './agent-cluster.js';
@@ -62,6 +64,23 @@ describe('how pgcm repairs a member that cannot stream from the primary', () => 
     await cluster?.native.etcd.startAll();
     await streams(pg01);
     await pg01.logs(/pg_rewind has repaired/);
+  });
+
+  it('with a restore_command, no action fails while the primary refuses the login for a comparison', async () => {
+    await diverge();
+    await cluster?.put({ unproven: [{ first: 1, last: 2 }] });
+    appendFileSync(join(pg01.data, 'postgresql.conf'), `restore_command = 'false'\n`);
+    const file = join(pg02.data, 'pg_hba.conf');
+    const rules = readFileSync(file, 'utf8');
+    writeFileSync(file, 'local all all trust\n');
+    await pg02.ask('SELECT pg_reload_conf()');
+    await pg01.ok('start');
+    await pg01.logs(/no pg_hba.conf entry/);
+    await pg01.ok('monitor');
+    assert.equal(await pg01.role(), undefined);
+    writeFileSync(file, rules);
+    await pg02.ask('SELECT pg_reload_conf()');
+    await streams(pg01);
   });
 
   it('with rewind=no and rebuild=no, the member is not repaired, and the log shows the command to run', async () => {

@@ -828,8 +828,8 @@ describe('what the control loop reports', () => {
 });
 
 describe('a member with commits that the primary may have lost', () => {
-  function doubted(missing: ReturnType<typeof commits> | Error = commits(3)) {
-    const found = member();
+  function doubted(missing: ReturnType<typeof commits> | Error = commits(3), options: object = {}) {
+    const found = member(options);
     found.etcd({}, { unproven: [{ first: 1, last: 2 }] });
     found.observer.wal.missing = missing;
     return { ...found, wal: found.observer.wal };
@@ -946,6 +946,21 @@ describe('a member with commits that the primary may have lost', () => {
     assert.deepEqual(await run({ local: 'stopped' }), ['prepare']);
     wal.missing = commits(0);
     assert.deepEqual(await run({ local: 'stopped' }), ['prepare', 'start pg01']);
+  });
+
+  it('has not failed for a director while the primary refuses the comparison, but has if its own start fails', async () => {
+    for (const code of ['unavailable', 'timed-out'] as const) {
+      const heard = new Set<unknown>();
+      const director = { decide, onReport: (...[, , problem]: unknown[]) => heard.add(problem) };
+      const { run, wal, world, reports } = doubted(new PgcmError(code, 'no login'), { director });
+      wal.restoreCommand = true;
+      assert.deepEqual(new Set(await run({ local: 'stopped' }, 30_000)), new Set(['prepare']));
+      assert.deepEqual([[...heard], reports.at(-1)?.problem], [[undefined], 'no login']);
+      wal.missing = commits(0);
+      world.failures['start pg01'] = new PgcmError(code, 'a bad setting');
+      assert.deepEqual(await run({ local: 'stopped' }), ['prepare', 'start pg01']);
+      assert.deepEqual([...heard], [undefined, 'a bad setting']);
+    }
   });
 
   it('refuses a rebuild, unless that discards the data', async () => {

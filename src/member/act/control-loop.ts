@@ -16,6 +16,7 @@ import { Deaths } from '../duties/deaths.js';
 import type { Handover } from './handover.js';
 import type { LocalView } from '../observe/local-view.js';
 import type { Observer } from '../observe/observer.js';
+import { NotCompared } from '../observe/wal/own-commits.js';
 import { becomePrimary, type PromotionOptions } from './promotion.js';
 import { ProgressText } from './progress.js';
 import type { ReaderDrain } from './reader-drain.js';
@@ -81,6 +82,8 @@ export class ControlLoop implements Service {
   /** The timeline of the record at that time. */
   #actsOn: number | undefined;
   #isTimeout = false;
+  /** Whether the primary is the cause of `#problem`. */
+  #waitsForPrimary = false;
   /** True if etcd names this member as the primary, or if this member streams from a working primary. */
   #isHealthy = false;
   #local: LocalView = {
@@ -164,7 +167,9 @@ export class ControlLoop implements Service {
     const { stopped: stoppedCopy, badPage } = this.#data;
     this.#publish({ ...local, stoppedCopy, badPage }, doing, failedStart ?? this.#deaths.current);
     const noData = ['empty', 'unfinished'].includes(local.state) ? stoppedCopy : undefined;
-    this.#options.director?.onReport(local, doing, this.#problem ?? noData, this.#isTimeout);
+    // A director may give this member up after one failure, so it hears only of the member's own.
+    const ownProblem = this.#waitsForPrimary ? undefined : this.#problem;
+    this.#options.director?.onReport(local, doing, ownProblem ?? noData, this.#isTimeout);
   }
 
   #publish(local: LocalView, doing: string, problem?: string): void {
@@ -394,6 +399,7 @@ export class ControlLoop implements Service {
     this.#failures += 1;
     this.#problem = text;
     this.#isTimeout = hasCode(error, 'timed-out');
+    this.#waitsForPrimary = error instanceof NotCompared;
     this.#report(this.#local, text);
     if (this.#problems.isNew('iteration', text)) this.#options.log.warn(events.nativeError, { error: text });
     // A failed attempt can itself change keys in etcd, such as this member's status report. Such a change would end

@@ -1,10 +1,18 @@
-import { describeError, hasCode } from '../../../domain/errors.js';
+import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import type { DataEvidence } from '../../../domain/permits/member-data.js';
 import type { Entitlement } from '../../../domain/replication/entitlement.js';
 import { tailOn, timelineInDoubt, type KeptCommits } from '../../../domain/replication/lost-wal.js';
 import type { MemberWal } from '../../../domain/replication/own-wal.js';
 import { isHarmless } from '../../../domain/replication/recovery.js';
 import type { Upstream } from '../../../domain/server.js';
+
+/** The primary has refused or missed a comparison. That says nothing against this member. */
+export class NotCompared extends PgcmError {}
+
+function blamePrimary(error: unknown): never {
+  if (!hasCode(error, 'unavailable', 'timed-out')) throw error;
+  throw new NotCompared(error.code, error.message, { cause: error, retryable: error.retryable });
+}
 
 /**
  * Finds the commits of this member that a primary has lost. It notes them on disk, because the evidence does not last:
@@ -32,7 +40,7 @@ export class OwnCommits {
 
   /**
    * Compares the files of the stopped PostgreSQL with the primary, if the record leaves a doubt.
-   * @throws PgcmError if the primary does not answer
+   * @throws NotCompared if the primary does not answer
    */
   async examine(
     record: Entitlement,
@@ -56,7 +64,9 @@ export class OwnCommits {
     const missing =
       doubted === undefined
         ? undefined
-        : await this.#wal.commitsMissingOn(primary, doubted, signal, isUnknown && !hasDiverged);
+        : await this.#wal
+            .commitsMissingOn(primary, doubted, signal, isUnknown && !hasDiverged)
+            .catch(blamePrimary);
     if (missing === undefined || isHarmless(missing)) {
       await this.#unmark();
       return { kind: 'read', timeline, hasDiverged, missing, ...(isTailChecked && { isTailChecked }) };

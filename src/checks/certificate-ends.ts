@@ -56,7 +56,7 @@ export function siteFileProblems(hosts: readonly HostReport[]): readonly Finding
   return hosts.flatMap(({ name, clientTlsProblem, shutDown }) => {
     if (clientTlsProblem === undefined || shutDown !== undefined) return [];
     const text = `${name} keeps its last good certificate for clients, because the files cannot be used: ${clientTlsProblem}`;
-    return finding('certificate', '', text, replaceSiteFiles(name));
+    return finding('certificate-files', '', text, replaceSiteFiles(name));
   });
 }
 

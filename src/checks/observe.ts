@@ -21,6 +21,7 @@ import { pauseIn, type PauseRequest, type SeenProxy } from '../domain/cluster/sw
 import type { Limit, Milliseconds } from '../domain/time.js';
 import { manyListeners, runWithDeadline, withLinkedSignal } from '../util/time/deadline.js';
 import { askPresentNodes, type Absence, type Attendance, type AbsenceSources } from './absence.js';
+import { askAgainIfStarved } from './busy-host.js';
 import { memberApi } from './member-api.js';
 import type { NodeAnswer, NodeFacts } from './node-facts.js';
 import { askWhileUp, type NodeQuestion } from './slow-node.js';
@@ -85,6 +86,8 @@ export interface Sources {
   readonly twins?: (signal: AbortSignal) => Promise<readonly Twin[]>;
   /** When the CA in this host's own file expires. */
   readonly authorityExpires?: () => Date | undefined;
+  /** How long this process has waited for a processor. */
+  readonly cpuWait?: () => Milliseconds;
 }
 
 export interface Timeouts {
@@ -113,7 +116,13 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
   const read = <S, T>(
     store: S | undefined,
     work: (store: S, on: AbortSignal) => Promise<T>,
-  ): Promise<NodeAnswer<T>> => ask(store && ((on) => work(store, on)), 'etcd', timeouts.etcd, signal);
+    isComplete?: (value: T) => boolean,
+  ): Promise<NodeAnswer<T>> =>
+    askAgainIfStarved(
+      () => ask(store && ((on) => work(store, on)), 'etcd', timeouts.etcd, signal),
+      sources.cpuWait,
+      isComplete,
+    );
   const coordinating = read(sources.coordination, (store, on) => store.read(on));
   const [twins, hosts, alarms, { nodes, absent }, ...answers] = await Promise.all([
     read(sources.twins, (list, on) => list(on)),
@@ -129,7 +138,11 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
     read(sources.requests, async (store, on) => pauseIn(await store.read(on))),
     read(sources.entitlements, (store, on) => store.read(on)),
     coordinating,
-    read(sources.etcdMembers, (members, on) => members.voters(on)),
+    read(
+      sources.etcdMembers,
+      (members, on) => members.voters(on),
+      (all) => all?.every(({ works }) => works) === true,
+    ),
   ]);
   const [route, topology, proxies, seen, history, lock, request, entitlement, coordination, voters] = answers;
   return {

@@ -10,6 +10,7 @@ import { EtcdLockView } from '../adapters/etcd/stores/switchover/lock-view.js';
 import { askVoters } from '../adapters/etcd/voters.js';
 import type { Config } from '../config/options.js';
 import type { Log } from '../domain/log.js';
+import { cpuWait } from '../util/time/cpu-wait.js';
 import type { Milliseconds } from '../domain/time.js';
 import { EtcdVipStore } from '../adapters/etcd/stores/hosts/vip-store.js';
 import { statusNotices } from '../setup/vip/state.js';
@@ -41,6 +42,7 @@ export function statusSources(
     history: new EtcdHistoryStore(etcd),
     journal: new EtcdJournal(etcd),
     etcdMembers: { voters: (signal) => askVoters(etcd, signal) },
+    cpuWait,
     alarms: etcdAlarms(etcd),
     hosts: new EtcdHostReports(etcd),
     authorityExpires: () => authorityEnd(tls?.cert, tls?.ca),

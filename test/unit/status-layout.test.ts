@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { siteFileProblems } from '../../src/checks/certificate-ends.js';
 import type { MemberStatus } from '../../src/checks/members.js';
 import type { ClusterStatus } from '../../src/checks/status.js';
 import { eventsOf } from '../../src/cli/status/events.js';
@@ -190,6 +191,13 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
           .join('\n'),
         expected,
       );
+  });
+
+  it('does not doubt a failover for bad certificate files, unless the certificate in use is a problem too', () => {
+    const host = { name: 'pg02', certificates: [], old: [], stage: '', problem: '', keys: [] };
+    const files = siteFileProblems([{ ...host, clientTlsProblem: 'cut off' }]);
+    assert.match(shown(judge(files)), /should work.*cut off/s);
+    assert.match(shown(judge([...files, finding('certificate', '', 'expired')])), /may not work/);
   });
 
   it('has one message for one wrong password, but two for two errors on one host', () => {

@@ -152,6 +152,7 @@ export const findingKinds = {
   'sort-order': { status: 'problem', alert: 'critical', harms: 'data' },
   'stale-indexes': { status: 'problem', alert: 'warning', harms: 'data' },
   certificate: { status: 'problem', alert: 'warning' },
+  'certificate-files': { status: 'problem', alert: 'warning', harms: 'spare' },
   'ca-change': { status: 'note' },
   turn: { status: 'note' },
   operation: { status: 'note' },

@@ -42,6 +42,10 @@ jobs:
       - run: .ci/prepare
       - run: .ci/build
       - run: sudo .ci/install dist/apt
+        # Ubuntu 26.04 needs the PgBouncer from Debian unstable. A change there must not hold up a release.
+        continue-on-error: >-
+          ${{ inputs.ref != '' && startsWith(matrix.machine, 'ubuntu-26.04')
+          && hashFiles('dist/apt/pool/pgbouncer_*newest*.deb') == '' }}
       - uses: actions/upload-artifact@v5
         # A release needs one set of packages for each architecture.
         if: startsWith(matrix.machine, 'ubuntu-24.04')

@@ -4,7 +4,6 @@ import { say } from '../lib/say.mjs';
 import { run } from './run.mjs';
 
 /** Hosts get a renewed key through apt only while their copy is valid, so they need time for an upgrade. */
-const leastDays = 30;
 const warningDays = 180;
 
 /** OpenPGP's numbers for MD5, SHA-1 and RIPEMD-160. */
@@ -51,9 +50,11 @@ function requireAcceptable(key, { fingerprint, algorithm, bits, expires, digest 
       `It is certified with SHA-1 or a weaker digest, which newer versions of apt reject. ${renew}`,
     );
   const days = Math.ceil((expires - Date.now() / 1000) / 86_400);
-  if (days < leastDays)
-    throw new Problem(`It expires within ${days} days, and apt then rejects the repository. ${renew}`);
-  if (days < warningDays) say(`warning: the signing key expires within ${days} days. ${renew}`);
+  if (days < warningDays) {
+    say(
+      `warning: the signing key expires within ${days} days, and apt then rejects the repository. ${renew}`,
+    );
+  }
 }
 
 /** The primary key and its subkeys, each with the time and digest of its latest self-signature. Times are in seconds. */

@@ -112,7 +112,7 @@ function followAdvice(stderr: string): void {
   publisher.gpg(...args.split(' '));
 }
 
-it('a key that apt rejects, now or soon, is refused with a command that repairs it', () => {
+it('a weak key is refused, and one that expires soon gets a warning, each with a command that repairs it', () => {
   publisher.gpg('--quick-generate-key', 'brief', 'ed25519', 'sign', '2d');
   publisher.gpg('--cert-digest-algo=SHA1', '--quick-generate-key', 'dated', 'rsa2048', 'sign', 'never');
   const created = publisher.gpg(
@@ -124,14 +124,36 @@ it('a key that apt rejects, now or soon, is refused with a command that repairs 
     'never',
   );
   publisher.gpg('--quick-add-key', /KEY_CREATED P (\w+)/.exec(created)?.[1] ?? '', 'ed25519', 'sign', '3d');
-  const reasons = { brief: /within 2 days/, dated: /SHA-1/, parent: /within 3 days/ };
-  for (const [key, reason] of Object.entries(reasons)) {
-    const { status, stderr } = publisher.attempt('--repository', newFolder(), '--key', key, deb('1'));
-    assert.equal(status, 1);
+  for (const [key, exit, reason] of [
+    ['brief', 0, /warning: .*within 2 days/],
+    ['parent', 0, /warning: .*within 3 days/],
+    ['dated', 1, /SHA-1/],
+  ] as const) {
+    const folder = newFolder();
+    const build = () => publisher.attempt('--repository', folder, '--key', key, deb('1'));
+    const { status, stderr } = build();
+    assert.equal(status, exit, stderr);
     assert.match(stderr, reason);
+    if (exit === 0) clientOf(folder)(UPDATE);
     followAdvice(stderr);
-    publisher.publish(newFolder(), key, deb('1'));
+    const renewed = build();
+    assert.equal(renewed.status, 0, renewed.stderr);
+    assert.doesNotMatch(renewed.stderr, reason);
   }
+});
+
+it('an expired key is refused', () => {
+  publisher.gpg(
+    '--faked-system-time=20200101T000000',
+    '--quick-generate-key',
+    'past',
+    'ed25519',
+    'sign',
+    '2d',
+  );
+  const { status, stderr } = publisher.attempt('--repository', newFolder(), '--key', 'past', deb('1'));
+  assert.equal(status, 1);
+  assert.match(stderr, /cannot sign the repository with the key 'past'/);
 });
 
 it('a host with the old key gets the renewed one as a later version of a package', () => {

@@ -404,6 +404,9 @@ You upgrade one host at a time, so older and newer builds of pgcm share their da
 | the maintenance key | plain text is format 1. A later format would be JSON with the field \`format\`. |
 | the address of the primary | nowhere: it is always a plain IP address |
 | the files in \`agent-state-dir\` | in the file \`format\` in that folder, as a number |
+| a follower's \`follower/record.json\` in that folder | in its field \`pgcm_follower\` |
+| a recovery kit | in its field \`pgcm_recovery_kit\`. A kit with a key file has format 2. |
+| \`pgcm-site.json\`, \`pgcm-successor.json\` and \`pgcm-heartbeat-HOST\` in a repository | in their fields \`pgcm_site\`, \`pgcm_successor\` and \`pgcm_heartbeat\` |
 
 A release that only adds fields or files keeps the format. It raises the format only if an older build would misread the data.
 

@@ -21,7 +21,14 @@ describe('the public surface', () => {
   const now = new Set(publicSurface());
 
   it('is frozen for every release so far', () => {
-    for (const release of ['218ece8e.txt', 'ac0a86a8.txt', '86659d97.txt', '760b59e1.txt', 'b157aa02.txt'])
+    for (const release of [
+      '218ece8e.txt',
+      'ac0a86a8.txt',
+      '86659d97.txt',
+      '760b59e1.txt',
+      'b157aa02.txt',
+      '07611097.txt',
+    ])
       assert.ok(releases.includes(release), release);
   });
 

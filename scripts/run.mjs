@@ -129,7 +129,7 @@ const commands = {
       return 1;
     }
     const { runTests } = await import(compiled('scripts/test/runner/main'));
-    return runTests(wanted).finally(() => giveToOwner(inRepository('dist', 'test-results')));
+    return runTests(wanted).finally(() => giveToOwner(inRepository('dist')));
   },
 };
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { addEmptyHost, type ReadmeHost } from '../../playground/hosts/installed.js';
+import { lastRelease } from '../../playground/last-release.js';
 import { databaseHosts, sql, untilWell } from './installed-cluster.js';
 import { bouncerPids, checkEndpoints } from './installed-endpoints.js';
 import { checksum, rollingUpgrade, type Release, type Upgraded } from './rolling-upgrade.js';
@@ -10,7 +11,7 @@ import { eventually } from '../support/eventually.js';
 
 export const needsMachineAlone = 'clients write on all four hosts, while the packages are installed';
 
-const release: Release = { commit: '076110972bcf457e3c1295e62be590cb36aae1ff', keepsDebiansPgbouncer: false };
+const release: Release = { commit: lastRelease, keepsDebiansPgbouncer: false };
 
 const patient = { timeoutMs: 600_000 };
 const builds = "select string_agg(build, ' ' order by build desc) from marks";

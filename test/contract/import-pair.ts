@@ -55,6 +55,8 @@ export function sortedDump(
 /** The import between two servers, without daemons. The role mover is no superuser, and a member of app. */
 export class ImportPair {
   state: ImportState | undefined;
+  /** A test may put in the class of another build. */
+  Import = LocalImport;
   databases = ['shop'];
   hashes: ImportAccess['hashes'] = [['app', scramHash('app')]];
   /** Replaces the login without TLS. */
@@ -188,7 +190,7 @@ export class ImportPair {
       binDir: BINARIES,
       local: { socketDir: cluster.folder, port: cluster.port, user: 'postgres', password: '' },
     };
-    return new LocalImport(options as ServerOptions, store, () => pauser);
+    return new this.Import(options as ServerOptions, store, () => pauser);
   }
 
   async stop(): Promise<void> {

@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict';
 import { it, type TestContext } from 'node:test';
+import { lastReleaseFolder } from '../../playground/last-release.js';
+import { LocalImport } from '../../src/operations/import/local.js';
 import { ImportPair } from './import-pair.js';
 import { becomeServerUser } from './server-process.js';
+
+export const needsLastRelease = 'it begins the imports';
 
 becomeServerUser();
 
@@ -75,3 +79,44 @@ it('an import of release 0.3.0 keeps its unchanged tables in another copy, and c
   assert.match(await pair.run('cancel'), /^cancelled(?!.*pgcm_dropped)/s);
   assert.equal(await pair.ask('source', TRACES), '0');
 });
+
+/** The last release's own code makes the copy and takes the further actions. Then pgcm is updated. */
+async function begunByLastRelease(t: TestContext, ...actions: string[]): Promise<ImportPair> {
+  const pair = await ImportPair.start();
+  t.after(() => pair.stop());
+  pair.psql(
+    `${SCHEMA}; INSERT INTO a (kind) VALUES ('x'); CREATE MATERIALIZED VIEW kinds AS SELECT DISTINCT kind FROM a WHERE kind = 'x'`,
+  );
+  // The way back needs this on PostgreSQL 15.
+  await pair.ask('source', 'ALTER ROLE mover SUPERUSER');
+  const released = (await import(`${lastReleaseFolder}/dist/src/operations/import/local.js`)) as {
+    LocalImport: typeof LocalImport;
+  };
+  pair.Import = released.LocalImport;
+  for (const action of ['copy', ...actions]) assert.match(await pair.run(action), /^done/);
+  pair.Import = LocalImport;
+  await pair.ask(pair.state?.side ?? assert.fail(), `INSERT INTO a (kind) VALUES ('y')`);
+  assert.equal(await pair.trouble(), '');
+  return pair;
+}
+
+for (const [before, after] of [
+  [[], ['switch', 'finish']],
+  [[], ['cancel']],
+  [['switch'], ['finish']],
+  [['switch'], ['back', 'cancel']],
+  [
+    ['switch', 'back'],
+    ['switch', 'finish'],
+  ],
+] as const) {
+  it(`after the last release's ${['copy', ...before].join(', ')}, an import ends with ${after.join(', ')}`, async (t) => {
+    const pair = await begunByLastRelease(t, ...before);
+    for (const action of after)
+      assert.match(await pair.run(action), action === 'cancel' ? /^cancelled/ : /^done/);
+    const side = after.at(-1) === 'cancel' ? 'source' : 'cluster';
+    const write = `SET ROLE app; INSERT INTO a (kind) TABLE kinds; SELECT string_agg(kind, '' ORDER BY id) FROM a`;
+    assert.equal(await pair.ask(side, write), 'xyx');
+    assert.deepEqual([await pair.ask('source', TRACES), await pair.ask(side, TRACES)], ['0', '0']);
+  });
+}

@@ -49,6 +49,8 @@ export class NativeMember {
   readonly name: string;
   readonly address: string;
   readonly configFile: string;
+  /** The dist/pgcm/main.js of the next command. The variable names that of another build, to compare it with this one. */
+  program = process.env['PGCM_TEST_PROGRAM'] ?? programFile();
   readonly #folder: ReturnType<typeof serverFolder>;
   #supervise: Supervise | undefined;
   #earlier = '';
@@ -141,7 +143,7 @@ exec ${binaries}/postgres "$@"`;
   /** Runs a pgcm command on this host, and waits for it to exit. */
   async pgcm(...args: readonly string[]): Promise<CommandResult> {
     const own = args[0] === 'create' ? ['--standby-password-file', join(this.folder, 'new-password')] : [];
-    const child = spawnPgcm([...args, ...own, '--config-file', this.configFile], this.path);
+    const child = spawnPgcm([...args, ...own, '--config-file', this.configFile], this);
     let [stdout, stderr] = ['', ''];
     child.stdout.setEncoding('utf8').on('data', (text: string) => (stdout += text));
     child.stderr.setEncoding('utf8').on('data', (text: string) => (stderr += text));
@@ -169,7 +171,7 @@ exec ${binaries}/postgres "$@"`;
   /** Starts `pgcm supervise`, or another command that runs as a service. */
   start(...command: readonly string[]): void {
     this.#earlier += this.#supervise?.output ?? '';
-    this.#supervise = new Supervise(this.configFile, this.path, command.length > 0 ? command : ['supervise']);
+    this.#supervise = new Supervise(this, command.length > 0 ? command : ['supervise']);
   }
 
   /** Stops `pgcm supervise`. PostgreSQL keeps running. */
@@ -273,9 +275,7 @@ exec ${binaries}/postgres "$@"`;
   }
 }
 
-function spawnPgcm(args: readonly string[], path: string) {
-  // The variable names the dist/pgcm/main.js of another build, to compare it with this one.
-  const program = process.env['PGCM_TEST_PROGRAM'] ?? programFile();
+function spawnPgcm(args: readonly string[], { program, path }: NativeMember) {
   return spawn(process.execPath, [program, ...args], {
     ...serverIdentity(),
     stdio: ['ignore', 'pipe', 'pipe'],
@@ -289,8 +289,8 @@ class Supervise {
   readonly #ended: Promise<void>;
   output = '';
 
-  constructor(configFile: string, path: string, command: readonly string[]) {
-    this.#child = spawnPgcm([...command, '--config-file', configFile, '--log-format', 'json'], path);
+  constructor(member: NativeMember, command: readonly string[]) {
+    this.#child = spawnPgcm([...command, '--config-file', member.configFile, '--log-format', 'json'], member);
     for (const stream of [this.#child.stdout, this.#child.stderr]) {
       stream.setEncoding('utf8').on('data', (text: string) => (this.output += text));
     }

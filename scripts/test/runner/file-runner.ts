@@ -4,9 +4,11 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { provideAzurite } from '../../../playground/azurite.js';
+import { buildCommit } from '../../../playground/commit-build.js';
 import { installFromCondaForge, type CondaPackage } from '../../../playground/conda-forge.js';
 import { PlaygroundError } from '../../../playground/errors.js';
 import { nodeVersion } from '../../../playground/host-node.js';
+import { lastRelease, lastReleaseFolder } from '../../../playground/last-release.js';
 import { cacheRoot, repository } from '../../../playground/paths.js';
 import { endLeftPlaygrounds, playgroundProgram } from './left-playgrounds.js';
 import { isSlow } from './levels.js';
@@ -34,6 +36,7 @@ export class FileRunner {
   readonly #disks = join(cacheRoot(process.env), `test-disks-${process.pid}`);
   readonly #programs = new Map<string, Promise<string | undefined>>();
   #pgbouncer: Promise<void> | undefined;
+  #lastRelease: Promise<void> | undefined;
   #shellFolder: string | undefined;
   #started = 0;
 
@@ -55,6 +58,7 @@ export class FileRunner {
         if ((await this.#program(name, version)) === undefined)
           return { ...noResult, skipped: [`it needs micromamba in PATH, to install ${name} ${version}`] };
       if (file.needsAzurite) await provideAzurite();
+      if (file.needsLastRelease) await this.#provideLastRelease();
       return await this.#start(file, environment, print);
     } catch (error) {
       if (!(error instanceof PlaygroundError)) throw error;
@@ -139,6 +143,11 @@ export class FileRunner {
     const program = this.#programs.get(name + version) ?? installFromCondaForge(name, version, request);
     this.#programs.set(name + version, program);
     return program;
+  }
+
+  #provideLastRelease(): Promise<void> {
+    this.#lastRelease ??= buildCommit(lastRelease, lastReleaseFolder, { log: this.say, signal: this.signal });
+    return this.#lastRelease;
   }
 
   /**

@@ -49,6 +49,7 @@ export interface TestFile {
   /** The path of a list of further Debian packages. */
   readonly packages: string | undefined;
   readonly needsAzurite: boolean;
+  readonly needsLastRelease: boolean;
 }
 
 /**
@@ -120,6 +121,7 @@ export function select(
       only: only ?? stage.tests?.[name],
       isWhole: only === undefined,
       needsAzurite: /^export const needsAzurite =/m.test(text),
+      needsLastRelease: /^export const needsLastRelease =/m.test(text),
       packages: /^export const needsPackages = '(.+)'/m.exec(text)?.[1],
     };
   });

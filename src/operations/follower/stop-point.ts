@@ -1,14 +1,6 @@
-import { join } from 'node:path';
-import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
-import { makeFolder } from '../../adapters/postgres/files.js';
-import { walFileName } from '../../adapters/postgres/wal/timeline-history.js';
 import { describeTarget } from '../../domain/backup/restore-target.js';
-import { PgcmError } from '../../domain/errors.js';
-import { formatPosition, parsePosition } from '../../domain/replication/wal-position.js';
-import { exec, WHILE_ADVANCING } from '../../util/exec.js';
-import { removeFile, removeTree } from '../../util/files/folders.js';
-import { DESTROYS } from '../restore/half-dropped.js';
-import type { SeparateServer } from '../restore/separate-server.js';
+import { formatPosition } from '../../domain/replication/wal-position.js';
+import { recordsBackwards, type RecordSource } from '../restore/archived-records.js';
 import type { SourceArchive } from './source-archive.js';
 
 /**
@@ -81,57 +73,12 @@ export function describeStop({ leftOut }: StopPoint): string {
 
 /** Reads the archive from the position `end` backwards, as far as it has no gap. */
 export async function* eventsBackwards(
-  { tool, server, archive }: { tool: PgBackRest; server: SeparateServer; archive: SourceArchive },
+  { tool, server, archive }: Pick<RecordSource, 'tool' | 'server'> & { readonly archive: SourceArchive },
   end: bigint,
   signal: AbortSignal,
 ): AsyncGenerator<readonly WalEvent[]> {
-  const { size } = archive;
-  const folder = join(server.folder, 'wal');
-  // pg_waldump follows no change of the timeline.
-  const pathOf = (begin: bigint): string => join(folder, walFileName(1, begin, size));
-  await removeTree(folder);
-  await makeFolder(folder);
-  try {
-    for (let begin = end - size; await archive.storedAt(archive.segmentAt(begin), signal); begin -= size) {
-      await tool.fetch(archive.segmentAt(begin), pathOf(begin), server.data, signal);
-      // The last record can continue in the next segment.
-      const next = begin + size;
-      const span = [
-        '--start',
-        formatPosition(begin),
-        '--end',
-        formatPosition(next < end ? next + size : end),
-      ];
-      yield (await dump(server, ['--path', folder, ...span], signal)).filter(
-        ({ position }) => position < next,
-      );
-      await removeFile(pathOf(next));
-    }
-  } finally {
-    await removeTree(folder);
-  }
-}
-
-const COMMIT = /^rmgr: Transaction .*? desc: COMMIT(?:_PREPARED \d+:)? (\S+) ([\d:]+)\.(\d{6}) /;
-
-async function dump(
-  server: SeparateServer,
-  args: readonly string[],
-  signal: AbortSignal,
-): Promise<readonly WalEvent[]> {
-  const events: WalEvent[] = [];
-  const onLine = (line: string): void => {
-    const [commit, day, clock, micros] = COMMIT.exec(line) ?? [];
-    if (commit === undefined && !DESTROYS.test(line)) return;
-    const position = parsePosition(/ lsn: (\S+),/.exec(line)?.[1] ?? '') ?? 0n;
-    events.push({
-      position,
-      ...(commit && { time: Date.parse(`${day}T${clock}Z`) * 1_000 + Number(micros) }),
-    });
-  };
-  const words = ['LC_ALL=C', 'TZ=UTC', await server.program('pg_waldump'), ...args];
-  const { status, stderr } = await exec('env', words, { signal, timeout: WHILE_ADVANCING, onLine });
-  // No replay gets beyond a damaged record either. And one record can fill a whole segment.
-  if (status === 0 || /error in WAL record|could not find a valid record/.test(stderr)) return events;
-  throw new PgcmError('unavailable', `pg_waldump could not look for the time in the WAL: ${stderr.trim()}`);
+  const segmentAt = async (begin: bigint): Promise<string | undefined> =>
+    (await archive.storedAt(archive.segmentAt(begin), signal)) && archive.segmentAt(begin);
+  for await (const records of recordsBackwards({ tool, server, size: archive.size, segmentAt }, end, signal))
+    yield records.filter(({ kind }) => kind !== 'prepare');
 }

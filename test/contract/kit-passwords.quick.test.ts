@@ -4,6 +4,10 @@ import { join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { prepareRunning } from '../../src/adapters/postgres/data/create.js';
 import type { ServerOptions } from '../../src/adapters/postgres/options.js';
+import { inheritance } from '../../src/adapters/postgres/data/inheritance.js';
+import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
+import { SiteReader } from '../../src/operations/backup/site-reader.js';
+import { parseSite } from '../../src/operations/backup/site-record.js';
 import {
   newSecrets,
   readSecrets,
@@ -27,6 +31,7 @@ describe('the passwords of a kit, in restored data', () => {
   let server: PostgresServer;
   let host: SetupHost;
   let kit: ClusterSecrets;
+  let options: ServerOptions;
   const ask = (text: string) => sql(host, kit.place, text);
   const ofKit = () => [kit.passwords.standby, kit.passwords.proxy, kit.passwords.app];
   const set = (passwords: readonly string[]) =>
@@ -56,11 +61,20 @@ describe('the passwords of a kit, in restored data', () => {
       ),
     );
 
+  /** The old primary records its last passwords, and the restore ends at a time with the `earlier` ones. */
+  async function restore(last: readonly string[], earlier: readonly string[]) {
+    await set(last);
+    const facts = { syncMode: 'async', syncStandbys: 1, bouncer: () => Promise.resolve(undefined) } as const;
+    const site = parseSite(await new SiteReader(options, facts).read(EMPTY_SPEC, forever));
+    writeFileSync(join(server.folder, 'inheritance.json'), JSON.stringify(inheritance.parse(site)));
+    await set(earlier);
+  }
+
   async function init(endsEarly = false) {
     const secrets = await renewOutdatedPasswords(host, kit, endsEarly);
     await createRoles(host, secrets);
     assert.deepEqual((await readSecrets(host))?.passwords, secrets.passwords);
-    return passwordNews(host, { secrets: kit, isClone: false });
+    return passwordNews(host, { secrets: kit, isClone: false, endsEarly });
   }
 
   before(async () => {
@@ -68,7 +82,6 @@ describe('the passwords of a kit, in restored data', () => {
     const { folder, data, port } = server;
     host = new SetupHost(folder, folder);
     kit = newSecrets('15', { dataDirectory: data, configFile: '', port, socketDir: folder });
-    writeFileSync(join(folder, 'inheritance.json'), '{}');
     writeFileSync(join(data, 'pg_hba.conf'), 'local all postgres trust\nlocal all all scram-sha-256\n');
     await ask('SELECT pg_reload_conf()');
     const local = {
@@ -79,11 +92,13 @@ describe('the passwords of a kit, in restored data', () => {
       password: '',
       timeout: 60_000,
     };
-    await prepareRunning({ local, standbyUser: 'replicator' } as ServerOptions, forever);
+    options = { local, standbyUser: 'replicator', dataDirectory: data } as ServerOptions;
+    await prepareRunning(options, forever);
     await createRoles(host, kit);
   });
   beforeEach(async () => {
     host.isSetUp = false;
+    writeFileSync(join(server.folder, 'inheritance.json'), '{}');
     await writeSecrets(host, kit);
     await set(ofKit());
   });
@@ -109,13 +124,29 @@ describe('the passwords of a kit, in restored data', () => {
     assert.deepEqual([await admitted(ofKit()), await admitted(await inFiles())], [['pgcm_proxy'], ROLES]);
   });
 
+  it('stay at an earlier time if they are current, even if that time had others', async () => {
+    for (const earlier of [ofKit(), ['a', 'b', kit.passwords.app]]) {
+      await restore(ofKit(), earlier);
+      assert.deepEqual(await init(true), { notes: [] });
+      assert.deepEqual([await admitted(ofKit()), await inFiles()], [ROLES, ofKit()]);
+    }
+  });
+
+  it('are compared with the data, with a note, if release 0.4.0 has written the repository', async () => {
+    await ask(`ALTER ROLE replicator PASSWORD 'a'`);
+    assert.match((await init(true)).notes.join(), /replicator\. Save a new kit.*does not say whether/);
+    assert.deepEqual(await admitted(ofKit()), ['pgcm_proxy', 'app']);
+  });
+
   it('are not confirmed by the data of an earlier time', async () => {
+    await restore(['a', 'b', 'c'], ofKit());
     await init(true);
     assert.deepEqual([await admitted(ofKit()), await admitted(await inFiles())], [['app'], ROLES]);
   });
 
   it('stay once other hosts can have joined', async () => {
     host.isSetUp = true;
+    await restore(['a', 'b', 'c'], ofKit());
     await init(true);
     assert.deepEqual(await admitted(ofKit()), ROLES);
   });

@@ -36,12 +36,13 @@ export class SetupHost extends System {
     return Promise.resolve(this.isSetUp);
   }
 
-  /** Runs only psql. */
+  /** Runs only psql, and base64 to read a file. */
   override async run(
     program: string,
     args: readonly string[],
     { input = '' }: SystemRunOptions = {},
   ): Promise<string> {
+    if (program === 'base64') return super.run(program, args.map(this.#path));
     if (!args.includes('psql')) return '';
     return super.run(
       program,

@@ -5,9 +5,14 @@ import type { Spec } from '../../domain/operations/spec.js';
 import { textOf, withConnection, type Row } from '../../adapters/postgres/client/connection.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { findPostmaster } from '../../adapters/postgres/process/processes.js';
-import type { Settings } from '../../adapters/postgres/settings/settings.js';
+import { quoteText, type Settings } from '../../adapters/postgres/settings/settings.js';
+import { withAnyConnection } from '../../adapters/postgres/client/kept-connection.js';
+import { LOGIN_HASH } from '../../adapters/postgres/data/login-hash.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
+import { monotonic } from '../../util/time/clock.js';
 import { readRuleFiles, type RuleFiles, type RulePaths } from './rule-files.js';
-import { DATA_SETTINGS, siteText } from './site-record.js';
+import { DATA_SETTINGS, siteText, type Site } from './site-record.js';
 
 /** What only the configuration of this host says. */
 export interface HostFacts {
@@ -23,12 +28,13 @@ interface StartValues {
   readonly settings: Settings;
 }
 
-/** Makes the record of the site. As long as nothing changes, it only reads a few files. */
+/** Makes the record of the site. Most calls only read a few files. */
 export class SiteReader {
   readonly #options: ServerOptions;
   readonly #host: HostFacts;
   #startValues: StartValues | undefined;
   #valid: RuleFiles | undefined;
+  #hashes: { readonly at: Milliseconds; readonly values: Site['hashes'] } | undefined;
 
   constructor(options: ServerOptions, host: HostFacts) {
     this.#options = options;
@@ -46,6 +52,7 @@ export class SiteReader {
       settings,
       config: spec.settings,
       missingFiles,
+      hashes: await this.#readHashes(signal),
       bouncer: await bouncer(signal),
     });
   }
@@ -63,6 +70,18 @@ export class SiteReader {
       'refused',
       `${paths.hba} on ${this.#options.member} has an error. To find the line: SELECT * FROM pg_hba_file_rules`,
     );
+  }
+
+  async #readHashes(signal: AbortSignal): Promise<Site['hashes']> {
+    if (this.#hashes === undefined || monotonic() - this.#hashes.at >= superviseRounds.passwords) {
+      const { local, standbyUser } = this.#options;
+      const sql = `SELECT rolname, ${LOGIN_HASH} AS hash FROM pg_authid
+        WHERE rolname IN (${quoteText(standbyUser)}, 'pgcm_proxy') ORDER BY 1`;
+      const rows = await withAnyConnection(local, signal, (connection) => connection.query(sql));
+      const values = Object.fromEntries(rows.map(({ rolname, hash }) => [textOf(rolname), textOf(hash)]));
+      this.#hashes = { at: monotonic(), values };
+    }
+    return this.#hashes.values;
   }
 
   async #readStartValues(signal: AbortSignal): Promise<StartValues> {

@@ -16,18 +16,20 @@ export const DATA_SETTINGS = [
 
 export type DataSettings = Readonly<Record<(typeof DATA_SETTINGS)[number], string>>;
 
-const siteRecord = inheritance.pick({ syncMode: true, syncStandbys: true, bouncer: true }).extend({
-  /** See `RuleFiles`. */
-  rules: z
-    .record(z.string().regex(/^(pg_hba|pg_ident|pgcm-names-\d+)\.conf$/), z.string())
-    .refine((files) => 'pg_hba.conf' in files && 'pg_ident.conf' in files),
-  /** The primary's values of `DATA_SETTINGS`. Releases up to 0.3.0 do not record them. */
-  settings: z.record(z.string(), z.string()).optional(),
-  /** The settings of `pgcm config`, for a follower, whose backup can be years old. */
-  config: z.record(z.string().regex(/^[\w.]+$/), z.string()).optional(),
-  /** The errors about libraries, locales and dictionaries that the primary lacks itself. Omitted while they are unknown. */
-  missingFiles: z.array(z.string()).readonly().optional(),
-});
+const siteRecord = inheritance
+  .pick({ syncMode: true, syncStandbys: true, bouncer: true, hashes: true })
+  .extend({
+    /** See `RuleFiles`. */
+    rules: z
+      .record(z.string().regex(/^(pg_hba|pg_ident|pgcm-names-\d+)\.conf$/), z.string())
+      .refine((files) => 'pg_hba.conf' in files && 'pg_ident.conf' in files),
+    /** The primary's values of `DATA_SETTINGS`. Releases up to 0.3.0 do not record them. */
+    settings: z.record(z.string(), z.string()).optional(),
+    /** The settings of `pgcm config`, for a follower, whose backup can be years old. */
+    config: z.record(z.string().regex(/^[\w.]+$/), z.string()).optional(),
+    /** The errors about libraries, locales and dictionaries that the primary lacks itself. Omitted while they are unknown. */
+    missingFiles: z.array(z.string()).readonly().optional(),
+  });
 
 export type Site = z.infer<typeof siteRecord>;
 

@@ -184,6 +184,7 @@ export async function configureMember(
   await replaceDurably(
     inheritanceFile(options.stateDirectory),
     JSON.stringify(inheritance.parse({ ...site, isClone, lacksRepository, notes })),
+    0o600,
   );
   await rememberNew(options, (await controlOf(options, folder, signal)).systemIdentifier);
 }

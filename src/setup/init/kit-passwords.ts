@@ -1,4 +1,4 @@
-import { inheritanceFile } from '../../adapters/postgres/data/inheritance.js';
+import { LOGIN_HASH } from '../../adapters/postgres/data/login-hash.js';
 import { isScramHashOf } from '../../util/crypto/scram.js';
 import {
   newPassword,
@@ -12,23 +12,17 @@ import { writePasswordFiles } from '../programs/database-host.js';
 import { PROTECT_PASSWORDS, psqlCommand, sql } from '../programs/postgres.js';
 import type { System } from '../system.js';
 import type { FromBackup } from './init-options.js';
+import { isFromBackup, readInheritance } from './restored.js';
 
-/** A kit can be older than a change of a password. So its passwords are only compared with the data, and never set. */
+/** A kit can be older than a change of a password. So its passwords count only if the old cluster's hashes confirm them. */
 
-const isFromBackup = (system: System): Promise<boolean> => system.exists(inheritanceFile(places.state));
-
-/** Empty if the role does not exist, and `none` if it has no password with which it could log in. */
+/** Empty if the role does not exist. */
 const hashOf = (system: System, { place }: ClusterSecrets, role: string): Promise<string> =>
-  sql(
-    system,
-    place,
-    `SELECT CASE WHEN NOT rolcanlogin OR rolvaliduntil < now() OR rolpassword IS NULL THEN 'none' ELSE rolpassword END
-     FROM pg_authid WHERE rolname = '${role}'`,
-  );
+  sql(system, place, `SELECT ${LOGIN_HASH} FROM pg_authid WHERE rolname = '${role}'`);
 
 /**
- * Gives pgcm's roles new passwords, unless the restored data confirms the stored ones. `createRoles` must follow.
- * @param endsEarly a password may have been replaced after the end of this data, so it confirms nothing
+ * Gives pgcm's roles new passwords, unless the stored ones were the old cluster's last. `createRoles` must follow.
+ * @param endsEarly a password may have been replaced after the end of this data, so the repository's record decides
  */
 export async function renewOutdatedPasswords(
   system: System,
@@ -38,8 +32,11 @@ export async function renewOutdatedPasswords(
   if (!(await isFromBackup(system))) return stored;
   // Other hosts may have the stored passwords by now.
   if (await system.succeeds('systemctl', ['is-enabled', '--quiet', 'pgcm-join.socket'])) return stored;
-  const confirmedOrNew = async (role: string, password: string): Promise<string> =>
-    !endsEarly && isScramHashOf(password, await hashOf(system, stored, role)) ? password : newPassword();
+  const recorded = endsEarly ? (await readInheritance(system)).hashes : undefined;
+  const confirmedOrNew = async (role: string, password: string): Promise<string> => {
+    const last = recorded === undefined ? await hashOf(system, stored, role) : (recorded[role] ?? '');
+    return isScramHashOf(password, last) ? password : newPassword();
+  };
   const { standby, proxy, app } = stored.passwords;
   const passwords = {
     ...stored.passwords,
@@ -51,7 +48,7 @@ export async function renewOutdatedPasswords(
   const secrets = { ...stored, passwords };
   await writeSecrets(system, secrets);
   await writePasswordFiles(system, secrets);
-  if (passwords.standby !== standby)
+  if (!isScramHashOf(passwords.standby, await hashOf(system, stored, standbyUserOf(stored))))
     await sql(
       system,
       stored.place,
@@ -71,7 +68,7 @@ export interface PasswordNews {
 /** What the administrator must know about the passwords of a cluster that has come from a backup. */
 export async function passwordNews(
   system: System,
-  backup: Pick<FromBackup, 'secrets' | 'isClone'> | undefined,
+  backup: Pick<FromBackup, 'secrets' | 'isClone' | 'endsEarly'> | undefined,
 ): Promise<PasswordNews> {
   const secrets = await readSecrets(system);
   if (secrets === undefined || !(await isFromBackup(system))) return { notes: [] };
@@ -83,6 +80,11 @@ export async function passwordNews(
   ];
   const saveKit = `These roles have new passwords, because those in the kit may have been replaced: ${renewed.join(', ')}. Save a new kit: pgcm backup kit > pgcm-kit.json`;
   const notes = renewed.length === 0 ? [] : [saveKit];
+  const keepsAny = backup?.isClone === false && renewed.length < 2 && backup.secrets !== undefined;
+  if (keepsAny && backup.endsEarly && (await readInheritance(system)).hashes === undefined)
+    notes.push(
+      `The repository does not say whether the passwords of ${standbyUserOf(secrets)} and pgcm_proxy were changed after the restored time. If they were, change them again`,
+    );
   if (takeover?.createsApp === false || isScramHashOf(passwords.app, await hashOf(system, secrets, 'app')))
     return { notes };
   const outdated = `The role "app" is as in the restored data, and the password in ${places.appPassfile} does not work for it. Write the right one into that file, here and on each host that joins`;

@@ -1,7 +1,6 @@
 import { inheritance, inheritanceFile, type Inheritance } from '../../adapters/postgres/data/inheritance.js';
 import { readSecrets, writeSecrets, type ClusterSecrets } from '../certificates/cluster-secrets.js';
 import type { Host } from '../host.js';
-import { exists } from '../join/join-files.js';
 import { places } from '../places.js';
 import { editAsPostgres, readAs } from '../programs/postgres-files.js';
 import { sql } from '../programs/postgres.js';
@@ -10,15 +9,18 @@ import type { System } from '../system.js';
 
 /** What `pgcm init --from-backup` does with the access rules of the old cluster. */
 
-async function readInheritance(system: System): Promise<Inheritance> {
+export const isFromBackup = (system: System): Promise<boolean> =>
+  system.exists(inheritanceFile(places.state));
+
+export async function readInheritance(system: System): Promise<Inheritance> {
   const file = inheritanceFile(places.state);
-  const text = (await exists(file)) ? String(await readAs(system, 'postgres', file)) : '{}';
+  const text = (await isFromBackup(system)) ? String(await readAs(system, 'postgres', file)) : '{}';
   return stateIn(text, file, 'inheritance.json', asJson(inheritance)) ?? { notes: [] };
 }
 
 /** Does nothing unless the data is from a backup. The second run of an interrupted `pgcm init` may lack the flag. */
 export async function inheritAccess(system: System, host: Host, secrets: ClusterSecrets): Promise<void> {
-  if (!(await exists(inheritanceFile(places.state)))) return;
+  if (!(await isFromBackup(system))) return;
   await admitOwnProxy(system, host, secrets);
   // With the secrets, PgBouncer's restrictions reach every database host that joins.
   await writeSecrets(system, { ...secrets, bouncer: (await readInheritance(system)).bouncer });

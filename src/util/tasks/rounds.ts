@@ -49,6 +49,8 @@ export const superviseRounds = {
   slots: 10_000,
   /** Compares PostgreSQL's files with the spec. */
   spec: 10_000,
+  /** With backups: the primary logs in during `repository`, and looks for new passwords of pgcm's roles. */
+  passwords: 10_000,
   /** Asks the other members for their newest record, which keeps the connections open. */
   peers: 10_000,
   /** While metrics are scraped: the checkup of PostgreSQL. */

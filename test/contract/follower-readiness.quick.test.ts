@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer, type AddressInfo } from 'node:net';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
@@ -23,7 +25,7 @@ describe("the check of a follower's host", () => {
     files: ['/future/crt', '/future/key'],
   };
 
-  async function verdict(config: Record<string, string>, { main = '', altered = '' } = {}) {
+  async function verdict(config: Record<string, string>, { main = '', altered = '', port = 0 } = {}) {
     const options = {
       member: 'far1',
       stateDirectory: folder.path,
@@ -45,10 +47,12 @@ describe("the check of a follower's host", () => {
     };
     for (const [name, text] of Object.entries(files)) writeFileSync(join(data.server.data, name), text);
     await data.files.saveSite(siteText({ rules: { 'pg_hba.conf': '', 'pg_ident.conf': '' }, config }));
-    return requireReady(data, host, 'takeover', new AbortController().signal).then(
-      () => 'ready',
-      describeError,
-    );
+    return requireReady(
+      data,
+      { ...host, ...(port > 0 && { port }) },
+      'takeover',
+      new AbortController().signal,
+    ).then(() => 'ready', describeError);
   }
 
   it('names a missing file, library, locale or include', async () => {
@@ -73,6 +77,15 @@ describe("the check of a follower's host", () => {
       await verdict({ huge_pages: 'on' }, { altered: 'shared_buffers = 7TB' }),
       /shared_buffers exceeds/,
     );
+  });
+
+  it("names PostgreSQL's port for as long as another server has it", async () => {
+    const other = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
+    await once(other, 'listening');
+    const { port } = other.address() as AddressInfo;
+    const whileTaken = await verdict({}, { port }).finally(() => once(other.close(), 'close'));
+    assert.match(whileTaken, new RegExp(`far1 cannot take over.*port ${port}\\..*--postgres-port`));
+    assert.equal(await verdict({}, { port }), 'ready');
   });
 
   it('accepts what is unused or overridden, and what will be there after the takeover', async () => {

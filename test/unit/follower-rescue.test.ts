@@ -5,12 +5,21 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it, type TestContext } from 'node:test';
 import { heartbeatsIn, heartbeatText } from '../../src/adapters/pgbackrest/heartbeats.js';
+import {
+  copyConfig,
+  readRepositorySettings,
+  removeConfig,
+  writeConfig,
+} from '../../src/adapters/pgbackrest/pgbackrest-config.js';
+import type { ServerOptions } from '../../src/adapters/postgres/options.js';
+import { KEY_FILE } from '../../src/domain/backup/backup.js';
 import { followerNote } from '../../src/cli/on-follower.js';
 import { mayReplaceFollowerData } from '../../src/domain/permits/follower-data.js';
 import { FollowerFiles } from '../../src/operations/follower/files.js';
 import { ReplayPause } from '../../src/operations/follower/pause.js';
 import { findStop } from '../../src/operations/follower/stop-point.js';
 import { unarchivedWal } from '../../src/operations/follower/unarchived.js';
+import { Unknowns, type Observed } from '../../src/operations/follower/unknowns.js';
 
 const never = new AbortController().signal;
 
@@ -142,6 +151,61 @@ describe('the WAL that a takeover would lose', () => {
     assert.equal(unarchivedWal([at(70n)], archived(48n), awaited, 2).awaited?.since, 2);
     assert.equal(unarchivedWal([at(50n)], archived(16n, 18), awaited, 2).awaited, undefined);
   });
+});
+
+describe('what a follower does not know', () => {
+  function rounds(t: TestContext) {
+    let now = 0;
+    t.mock.method(performance, 'now', () => now);
+    const unknowns = new Unknowns();
+    return (seconds: number, known: Partial<Observed>, ...beats: string[]) => {
+      now = seconds * 1_000;
+      const seen: Observed = { problems: [], ...known };
+      unknowns.checkLoss(seen, JSON.stringify([null, ...beats]));
+      unknowns.checkLag(seen, 'the log');
+      return seen;
+    };
+  }
+
+  it('is a problem if it is the lag, for a minute in a row, and nothing else explains it', (t) => {
+    const at = rounds(t);
+    for (const second of [0, 60]) assert.deepEqual(at(second, {}).problems, []);
+    assert.match(at(61, {}).problems.join(), /unknown how far the replay is behind/);
+    assert.deepEqual(at(62, { behind: 0 }).problems, []);
+    assert.deepEqual(at(63, {}).problems, []);
+    assert.deepEqual(at(200, { problems: ['other'] }).problems, ['other']);
+  });
+
+  it('is a problem if it is the loss, although a lost member has left a position', (t) => {
+    const [at, known] = [rounds(t), { behind: 0, unarchived: 0 }];
+    const written = { system: '7', timeline: 1, position: 20n };
+    const left = heartbeatText('pg01', written);
+    const untold = (second: number) => at(second, known, left, heartbeatText('pg02', undefined));
+    for (const second of [0, 120]) assert.deepEqual(untold(second), { ...known, problems: [] });
+    const { problems, unarchived } = untold(121);
+    assert.match(problems.join(), /unknown what a takeover would lose/);
+    assert.equal(unarchived, undefined);
+    assert.deepEqual(at(122, known, left, heartbeatText('pg02', written)).problems, []);
+  });
+
+  it('is no problem of its own if the source has release 0.4.0, or is silent', (t) => {
+    const at = rounds(t);
+    for (const second of [0, 500])
+      assert.deepEqual(at(second, { behind: 0 }, '{"pgcm_heartbeat":1,"beat":"old"}').problems, []);
+    const silent = { behind: 0, silence: { signs: '', span: 500_000 } };
+    assert.deepEqual(at(1_000, silent, heartbeatText('pg01', undefined)).problems, []);
+  });
+});
+
+it('the copy of an earlier configuration has its own key and CA', async (t) => {
+  const [file, to] = [join(stateFolder(t), 'pgbackrest.conf'), stateFolder(t)];
+  const repository = { id: 'old', options: { [KEY_FILE]: 'key' }, authority: 'CA' };
+  await writeConfig(file, { local: {} } as ServerOptions, repository, { keep: '1' });
+  await copyConfig(file, to);
+  await removeConfig(file);
+  const settings = await readRepositorySettings(join(to, 'pgbackrest.conf'));
+  const read = (name: string) => readFile(settings[name] ?? '', 'utf8');
+  assert.deepEqual([await read('gcs-key'), await read('storage-ca-file')], ['key', 'CA']);
 });
 
 it('a command that needs a cluster says that this host is a follower', async (t) => {

@@ -33,6 +33,15 @@ function archiveWith(timeline: number, ...stored: string[]) {
 describe('the WAL that a follower may replay', () => {
   const from = segment(1, 254);
 
+  it('needs no earlier repository only if all from its position on is there', async () => {
+    const isComplete = (at: number, ...stored: number[]) =>
+      archiveWith(2, ...stored.map((one) => segment(2, one))).isCompleteFrom(BigInt(at * SIZE), never);
+    for (const at of [258, 258.5, 260]) assert.equal(await isComplete(at, 258, 259), true);
+    assert.equal(await isComplete(257.5, 258, 259), false);
+    assert.equal(await isComplete(258, 258, 260), false);
+    assert.equal(await isComplete(258), false);
+  });
+
   it("changes to the new timeline at a failover, and never has the old primary's later segments", async () => {
     const old = [segment(1, 255), segment(1, 256), segment(1, 257)];
     assert.equal(await archiveWith(2, ...old).endOfRun(from, Infinity, never), segment(1, 255));

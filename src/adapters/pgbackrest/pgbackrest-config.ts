@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { KEY_FILE, type BackupPolicy, type Repository } from '../../domain/backup/backup.js';
 import { without } from '../../domain/operations/spec.js';
 import { acknowledgementsIn } from '../postgres/archive/backup-archive.js';
@@ -94,11 +94,25 @@ export async function writeConfig(
   if (key === undefined) await removeFile(keyFile);
 }
 
+/** Copies what `writeConfig` has written into another folder. The copy needs no file of the original. */
+export async function copyConfig(file: string, to: string): Promise<void> {
+  const from = join(file, '..');
+  await makeFolder(to);
+  for (const path of filesOf(file).toReversed()) {
+    const text = await ifExists(readFile(path, 'utf8'));
+    const moved = text?.replaceAll(`=${from}/pgbackrest-`, () => `=${to}/pgbackrest-`);
+    if (moved !== undefined) await replaceDurably(join(to, basename(path)), moved, 0o600);
+  }
+}
+
 /** Deletes what `writeConfig` has written. */
 export async function removeConfig(file: string): Promise<void> {
+  for (const path of filesOf(file)) await removeFile(path);
+}
+
+function filesOf(file: string): readonly string[] {
   const folder = join(file, '..');
-  for (const path of [file, statePath(folder, 'pgbackrest-key.json'), join(folder, 'pgbackrest-ca.crt')])
-    await removeFile(path);
+  return [file, statePath(folder, 'pgbackrest-key.json'), join(folder, 'pgbackrest-ca.crt')];
 }
 
 function section(name: string, options: Readonly<Record<string, string>>): readonly string[] {

@@ -12,6 +12,7 @@ import { shellWord } from '../../util/text/shell-word.js';
 import { decrypt, encrypt } from './cipher.js';
 import { contentsIn, type Contents } from './contents.js';
 import {
+  copyConfig,
   readRepositorySettings,
   usesInstanceRole,
   writeConfig,
@@ -93,6 +94,10 @@ export class PgBackRest {
 
   configure(repository: Repository, policy: ToolPolicy): Promise<void> {
     return writeConfig(this.#file, this.#options, repository, policy);
+  }
+
+  copyKeys(folder: string): Promise<void> {
+    return copyConfig(this.#file, folder);
   }
 
   forgetKeys(): Promise<void> {

@@ -8,7 +8,8 @@ import { sourceKit, type SourceConfig } from './source.js';
 import { firstTarget, targetInWords } from './target.js';
 import { backupStoreOf } from '../../daemons/parts.js';
 import { EtcdNotifyStore } from '../../adapters/etcd/stores/operations/notify-store.js';
-import { FollowerTakeover, type TakeoverSource } from '../../operations/follower/take-over.js';
+import { FollowerTakeover } from '../../operations/follower/take-over.js';
+import type { TakeoverSource } from '../../operations/follower/takeover-plan.js';
 import { PgcmError } from '../../domain/errors.js';
 import { AS_REPLAYED } from '../../domain/backup/restore-target.js';
 

@@ -16,7 +16,7 @@ import { requirePackage } from '../../setup/installation.js';
 import { passwordNews } from '../../setup/init/kit-passwords.js';
 import { md5Warning } from '../../setup/init/md5-roles.js';
 import { places } from '../../setup/places.js';
-import { restoreNotes } from '../../setup/init/restored.js';
+import { isFromBackup, restoreNotes } from '../../setup/init/restored.js';
 import { requireSameNamespace } from '../../setup/join/shared-etcd.js';
 import { runSteps } from '../../setup/steps.js';
 import { System } from '../../setup/system.js';
@@ -36,7 +36,7 @@ import { chosenPlace } from './chosen-place.js';
 import { vipSteps } from './vip.js';
 import { unreadableEtcdFiles } from '../../setup/preconditions/files.js';
 import { refuseFor } from '../../setup/takeover/obstacles.js';
-import { requireNoFollower } from '../../setup/init/follower.js';
+import { isFollower, requireNoFollower } from '../../setup/init/follower.js';
 import { initFollower, requireFittingFlags } from '../backup/init-follower.js';
 import { keepFinishedHost } from '../../setup/init/correction.js';
 import { checkAddress } from '../../setup/init/given-address.js';
@@ -57,7 +57,7 @@ export const run: Command<'init'> = async (context) => {
     ...(await vipSteps(config.vip, { isFlag, host, system }, signal)),
   ];
   requireWholeSource(config, flags);
-  const backup = await fromBackup({ ...config, follow: follows }, stdout);
+  const backup = await fromBackup({ ...config, follow: follows }, system, stdout);
   const addresses =
     config.listen.length > 0 && config.vip !== ''
       ? [...config.listen, host.address, config.vip]
@@ -159,7 +159,11 @@ async function firstHost(context: CommandContext<'init'>, system: System): Promi
   return host;
 }
 
-async function fromBackup(config: ConfigOf<'init'>, stdout: CommandOutput): Promise<FromBackup | undefined> {
+async function fromBackup(
+  config: ConfigOf<'init'>,
+  system: System,
+  stdout: CommandOutput,
+): Promise<FromBackup | undefined> {
   const { 'from-backup': path, to, force, existing, clone, follow } = config;
   if (path === '' && to === '') return undefined;
   if (path === '' || existing !== '')
@@ -169,8 +173,10 @@ async function fromBackup(config: ConfigOf<'init'>, stdout: CommandOutput): Prom
   // `pgcm create` runs later, when "10 minutes ago" would be another time.
   const fixed = target.kind === 'time' ? describeTarget(target) : to;
   const kit = await sourceKit(config);
+  // A takeover finds out later whether it can write there. Its notes say so, also in a second run.
+  const isForBackups = !clone && !follow && !(await isFollower(system)) && !(await isFromBackup(system));
   stdout.write(
-    `The data comes from ${oneLine(kit.policy.location)}${clone || follow ? '' : ', and new backups go there'}.\n`,
+    `The data comes from ${oneLine(kit.policy.location)}${isForBackups ? ', and new backups go there' : ''}.\n`,
   );
   if (config.repository !== '' && !clone && !follow)
     stdout.write('Afterwards, save a new recovery kit: pgcm backup kit > pgcm-kit.json\n');

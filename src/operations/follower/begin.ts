@@ -42,7 +42,7 @@ export async function beginFollowing(
   const former = await FollowerData.find(options);
   const hasCopy = former !== undefined && (await exists(former.files.releasedFile));
   const keptSystem = hasCopy && !wish.discards ? former.record.system : undefined;
-  const { route, system } = await examine(options, wish, keptSystem, signal);
+  const { route, system, place } = await examine(options, wish, keptSystem, signal);
   const follower = await FollowerData.of(options, {
     dataDirectory,
     system,
@@ -58,6 +58,7 @@ export async function beginFollowing(
     );
   // Most files of the same database equal the backup's.
   if (permit !== undefined && former?.record.system !== system) await (former ?? follower).drop(permit);
+  if (permit === undefined) await follower.earlier.keep(follower.tool, place);
   await follower.tool.configure(wish.repository, wish.policy);
   await follower.files.saveRecord(follower.record);
   await follower.files.saveSite(await follower.tool.readText(SITE_RECORD, signal));
@@ -70,7 +71,7 @@ async function examine(
   { repository, policy, version }: FollowerWish,
   system: string | undefined,
   signal: AbortSignal,
-): Promise<{ readonly route: RestoreRoute; readonly system: string }> {
+): Promise<{ readonly route: RestoreRoute; readonly system: string; readonly place: string | undefined }> {
   const folder = statePath(options.stateDirectory, 'proposed-repository');
   const tool = new PgBackRest(options, folder);
   try {
@@ -84,7 +85,7 @@ async function examine(
         'refused',
         `the backups are of PostgreSQL ${database?.version ?? ''}, not ${version ?? ''}. Save a new kit as root on the source: pgcm backup kit`,
       );
-    return { route, system: database.system };
+    return { route, system: database.system, place: await tool.place() };
   } finally {
     await removeTree(folder);
   }

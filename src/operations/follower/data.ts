@@ -21,6 +21,7 @@ import { memberGround } from '../restore/ground.js';
 import { copyFiles, type OnProgress } from '../restore/recover.js';
 import { backupsOn, type RestoreRoute } from '../restore/route.js';
 import { killRestored, SeparateServer } from '../restore/separate-server.js';
+import { EarlierRepositories } from './earlier.js';
 import { FollowerFiles, type FollowerRecord } from './files.js';
 import { ReplayPause } from './pause.js';
 import { SourceArchive, COPY_ANEW } from './source-archive.js';
@@ -33,6 +34,7 @@ export class FollowerData {
   readonly record: FollowerRecord;
   readonly files: FollowerFiles;
   readonly tool: PgBackRest;
+  readonly earlier: EarlierRepositories;
   readonly server: SeparateServer;
   readonly pause: ReplayPause;
 
@@ -41,6 +43,7 @@ export class FollowerData {
     this.record = record;
     this.files = new FollowerFiles(options.stateDirectory);
     this.tool = new PgBackRest(options, this.files.folder);
+    this.earlier = new EarlierRepositories(options, this.files.folder);
     this.server = new SeparateServer(options, folder, this.files.folder);
     this.pause = new ReplayPause(this.server, this.files);
   }
@@ -80,6 +83,18 @@ export class FollowerData {
     const { redo, recovered } = await this.control(signal);
     const seen = (await this.files.pause()) ?? (await this.files.reportedPosition());
     return [redo, recovered.position].reduce((a, b) => (a > b ? a : b), seen);
+  }
+
+  /** Includes the earlier repositories while the replay needs them. Afterwards, this deletes their keys. */
+  async archive(tool: PgBackRest, route: RestoreRoute, signal: AbortSignal): Promise<SourceArchive> {
+    const { earlier, record } = this;
+    const { segmentSize } = await this.control(signal);
+    const present = new SourceArchive(tool, route, segmentSize);
+    if ((await earlier.tools()).length === 0) return present;
+    if (!(await present.isCompleteFrom(await this.position(signal), signal)))
+      return new SourceArchive(tool, route, segmentSize, await earlier.readable(record.system, signal));
+    await earlier.forget();
+    return present;
   }
 
   /** Whether the segment of this position has more than the first part of a record after it. */
@@ -205,7 +220,11 @@ export class FollowerData {
    * A restore_command for which the WAL ends with the released segment. If a segment cannot be fetched, PostgreSQL asks
    * for it on older timelines too. At a fork, that would be WAL which the source has left out.
    */
-  async restoreCommand(tool: PgBackRest, heedsPause: boolean): Promise<string> {
+  async restoreCommand(
+    tool: PgBackRest,
+    earlier: readonly PgBackRest[],
+    heedsPause: boolean,
+  ): Promise<string> {
     const word = (path: string): string => shellWord(path).replaceAll('%', '%%');
     const isPaused = heedsPause ? `[ -e ${word(this.files.pauseFile)} ]` : 'false';
     const isLater = '[ "${wanted#????????}" \\> "${last#????????}" ]';
@@ -214,7 +233,14 @@ export class FollowerData {
       `case $forks in *%f*) exit 1 ;; esac`,
       `case %f in *.history) ;; *) ${isPaused} || ${isLater} && exit 1 ;; esac`,
     ];
-    const command = [...guard, await fetchCommand(tool, this.server.data, undefined), ''].join('\n');
+    const { data } = this.server;
+    const fetches = [
+      await fetchCommand(tool, data, undefined),
+      ...earlier.map((one) => one.restoreCommand(data)),
+    ];
+    // A file is missing only if every repository says so.
+    const attempts = fetches.map((one) => `(${one}); case $? in 0) exit 0 ;; 1) ;; *) status=255 ;; esac`);
+    const command = [...guard, 'status=1', ...attempts, 'exit $status', ''].join('\n');
     // Up to version 15, PostgreSQL cuts a command off after 1,023 bytes.
     const script = join(this.files.folder, 'fetch-wal');
     await replaceDurably(

@@ -12,11 +12,11 @@ import { monotonic } from '../../util/time/clock.js';
 import { SITE_RECORD } from '../backup/site-record.js';
 import type { RestoreRoute } from '../restore/route.js';
 import { delayedTime, type FollowerData } from './data.js';
-import type { FollowerReport } from './files.js';
 import { requireReady, type FutureHost } from './readiness.js';
-import { COPY_ANEW, routeOfSource, SourceArchive } from './source-archive.js';
+import { COPY_ANEW, routeOfSource, type SourceArchive } from './source-archive.js';
 import { FollowerStandby } from './standby.js';
 import { unarchivedWal } from './unarchived.js';
+import { MAX_SILENCE, Unchanged, Unknowns, type Observed } from './unknowns.js';
 
 const INTERVAL: Milliseconds = 5_000;
 
@@ -25,14 +25,10 @@ const GAP_GRACE: Milliseconds = 30_000;
 
 /** Beyond the delay. */
 const MAX_LAG: Milliseconds = 5 * 60_000;
-const MAX_SILENCE: Milliseconds = 2 * 60_000;
 /** How long a complete segment may take to reach the archive. */
 const MAX_ARCHIVING: Milliseconds = 60_000;
-const MAX_UNKNOWN: Milliseconds = 60_000;
 /** The check of the host runs a dozen programs. */
 const HOST_INTERVAL: Milliseconds = 30_000;
-
-type Observed = Omit<FollowerReport, 'at'>;
 
 /**
  * Keeps a follower's standby running, and decides which WAL it gets. Releasing whole segments keeps it on the source's
@@ -45,8 +41,7 @@ export class FollowerService {
   readonly #standby: FollowerStandby;
   readonly #signs = new Unchanged();
   readonly #gap = new Unchanged();
-  readonly #positions = new Unchanged();
-  readonly #unknownLag = new Unchanged();
+  readonly #unknowns = new Unknowns();
   #wasReady: { readonly at: Milliseconds; readonly site: string | undefined } | undefined;
 
   constructor(data: FollowerData, host: FutureHost | undefined, log: Log) {
@@ -81,9 +76,7 @@ export class FollowerService {
     await this.#watchArchive(seen, signal).catch(note);
     await this.#watchHost(signal).catch(note);
     if (seen.silence === undefined) this.#signs.forget();
-    if (seen.behind !== undefined || seen.problems.length > 0) this.#unknownLag.forget();
-    else if (this.#unknownLag.spanOf('') > MAX_UNKNOWN)
-      seen.problems.push(`it is unknown how far the replay is behind. See ${server.logFile}`);
+    this.#unknowns.checkLag(seen, server.logFile);
     await files.saveReport(seen);
     await server.trimLog();
     const withoutNumbers = (text: string): string => text.replaceAll(/[\d.]+\w*/g, '');
@@ -135,7 +128,7 @@ export class FollowerService {
     const released = await files.released();
     if (released === undefined) return this.#copyAgain(route, { isComplete: false }, seen, signal);
     if (await data.isPromoted(signal)) return;
-    const archive = new SourceArchive(tool, route, (await data.control(signal)).segmentSize);
+    const archive = await data.archive(tool, route, signal);
     const droppedBy = archive.whatDropped(released);
     if (droppedBy !== undefined) {
       const isArchived = (await archive.storedAt(released, signal)) !== undefined;
@@ -164,7 +157,7 @@ export class FollowerService {
 
   /** An idle source archives nothing, so nothing waits, and there is no lag. */
   async #measureLag(archive: SourceArchive, seen: Observed, signal: AbortSignal): Promise<void> {
-    const { record, server } = this.#data;
+    const { record, server, earlier } = this.#data;
     const position = parsePosition(seen.position ?? '');
     if (position === undefined) return;
     const next = archive.segmentAhead(position);
@@ -175,7 +168,7 @@ export class FollowerService {
     if (await archive.isGap(missing, signal)) {
       if (this.#gap.spanOf(missing) > GAP_GRACE)
         seen.problems.push(
-          `the archive has a gap at ${missing}. On the source, run: pgcm backup now. Then run here: ${COPY_ANEW}. But if the source has a new repository, follow with the former kit until that WAL is replayed`,
+          `the archive has a gap at ${missing}. On the source, run: pgcm backup now. Then run here: ${COPY_ANEW}${await earlier.advice()}`,
         );
       if (missing === next) return;
     }
@@ -195,28 +188,20 @@ export class FollowerService {
     seen: Observed,
     signal: AbortSignal,
   ): Promise<void> {
-    const beats = heartbeatsIn(signs);
     const archived = {
       system: this.#data.record.system,
       timeline: archive.route.timeline,
       position: await archive.end(signal),
       segmentSize: Number(archive.size),
     };
-    const told = beats.flatMap(({ written }) => written ?? []);
+    const told = heartbeatsIn(signs).flatMap(({ written }) => written ?? []);
     Object.assign(seen, unarchivedWal(told, archived, seen.awaited, Date.now()));
     const waited = Date.now() - (seen.awaited?.since ?? Infinity);
     if (waited > MAX_ARCHIVING)
       seen.problems.push(
         `the source has WAL that has not reached the archive for ${formatAge(waited)}. A takeover would lose its commits. On the source, run: pgcm status`,
       );
-    // A source with release 0.4.0 never tells a position, and a silent one is reported as such.
-    if (beats.length === 0 || (seen.silence?.span ?? 0) > MAX_SILENCE) this.#positions.forget();
-    const untold = this.#positions.spanOf(beats.flatMap(({ written, beat }) => (written ? beat : [])).join());
-    if (untold <= MAX_SILENCE) return;
-    seen.unarchived = undefined;
-    seen.problems.push(
-      `it is unknown what a takeover would lose, because no member of the source has told its WAL position for ${formatAge(untold)}. On the source, run: pgcm status`,
-    );
+    this.#unknowns.checkLoss(seen, signs);
   }
 
   async #copyAgain(
@@ -235,19 +220,5 @@ export class FollowerService {
     await this.#standby.stop(signal);
     seen.position = seen.lastCommitAt = undefined;
     await this.#data.copy(permit, route, () => undefined, signal);
-  }
-}
-
-/** Tells for how long a value has been the same. */
-class Unchanged {
-  #last: { readonly value: string; readonly since: Milliseconds } | undefined;
-
-  spanOf(value: string): Milliseconds {
-    if (this.#last?.value !== value) this.#last = { value, since: monotonic() };
-    return monotonic() - this.#last.since;
-  }
-
-  forget(): void {
-    this.#last = undefined;
   }
 }

@@ -7,6 +7,7 @@ import { lastSegment } from '../backup/archive-end.js';
 import { TIMELINES_AHEAD } from '../restore/member-data.js';
 import { findRoute, type RestoreRoute } from '../restore/route.js';
 import { timelineOfSegment } from '../../domain/replication/ancestry.js';
+import type { EarlierArchive } from './earlier.js';
 
 export const COPY_ANEW = 'pgcm init --from-backup KIT --follow --discard-data';
 
@@ -31,11 +32,19 @@ export class SourceArchive {
   readonly route: RestoreRoute;
   /** Of one segment. */
   readonly size: bigint;
+  /** These fill the gaps of the present repository. */
+  readonly earlier: readonly EarlierArchive[];
   readonly #tool: Pick<PgBackRest, 'list'>;
   readonly #folders = new Map<string, ReadonlyMap<string, Date>>();
   #end: bigint | undefined;
 
-  constructor(tool: Pick<PgBackRest, 'list'>, route: RestoreRoute, segmentSize: number) {
+  constructor(
+    tool: Pick<PgBackRest, 'list'>,
+    route: RestoreRoute,
+    segmentSize: number,
+    earlier: readonly EarlierArchive[] = [],
+  ) {
+    this.earlier = earlier;
     this.route = route;
     this.#tool = tool;
     this.size = BigInt(segmentSize);
@@ -75,9 +84,10 @@ export class SourceArchive {
     const folder = segment.slice(0, 16);
     if (!this.#folders.has(folder)) {
       const found = new Map<string, Date>();
-      for (const archive of this.route.archives)
-        for (const [name, time] of await this.#tool.list(`${archive}/${folder}`, signal))
-          if (STORED_SEGMENT.test(name)) found.set(name.slice(0, 24), time);
+      for (const { tool, archives } of [{ tool: this.#tool, archives: this.route.archives }, ...this.earlier])
+        for (const archive of archives)
+          for (const [name, time] of await tool.list(`${archive}/${folder}`, signal))
+            if (STORED_SEGMENT.test(name)) found.set(name.slice(0, 24), time);
       this.#folders.set(folder, found);
     }
     return this.#folders.get(folder)?.get(segment);
@@ -95,6 +105,12 @@ export class SourceArchive {
   async isGap(segment: string, signal: AbortSignal): Promise<boolean> {
     if ((await this.storedAt(segment, signal)) !== undefined) return false;
     return (await this.end(signal)) > this.#beginOf(segment);
+  }
+
+  /** Whether a replay gets from this position to the end. */
+  async isCompleteFrom(position: bigint, signal: AbortSignal): Promise<boolean> {
+    const last = await this.endOfRun(this.segmentAt(position - this.size), Infinity, signal);
+    return (await this.storedAt(last, signal)) !== undefined && this.endOf(last) >= (await this.end(signal));
   }
 
   /** What has taken this segment out of the source's history, if anything has. Only a restore skips many timelines. */

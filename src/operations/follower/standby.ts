@@ -78,7 +78,7 @@ export class FollowerStandby {
       // Whoever dumps a dropped table must not be cancelled when the replay gets to the drop.
       max_standby_archive_delay: data.record.delay > 0 ? '-1' : '30s',
       // The service reports a repository that fails. PostgreSQL only tries again, and stays readable.
-      restore_command: `${await data.restoreCommand(data.tool, true)} || exit 1`,
+      restore_command: `${await data.restoreCommand(data.tool, await data.earlier.tools(), true)} || exit 1`,
       wal_retrieve_retry_interval: '2s',
       recovery_target_timeline: String(timeline),
     };

@@ -1,6 +1,5 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { requireSilence } from '../../adapters/pgbackrest/heartbeats.js';
 import { PgBackRest, despiteOutages } from '../../adapters/pgbackrest/pgbackrest.js';
 import { exchangeData, finishExchange } from '../../adapters/postgres/disk/exchange.js';
 import { exists, isEmpty, namesIn, WAL } from '../../adapters/postgres/disk/layout.js';
@@ -15,13 +14,12 @@ import { formatPosition } from '../../domain/replication/wal-position.js';
 import { removeFile } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { usableMemory } from '../../util/memory.js';
-import { SITE_RECORD } from '../backup/site-record.js';
 import { announceSuccessor } from '../backup/successor.js';
 import { replayBuffers } from '../restore/buffers.js';
 import { SAVED_SETTINGS, type NeededSettings } from '../restore/data-settings.js';
 import { closedDatabases } from '../restore/databases.js';
 import { endFetching } from '../restore/fetching.js';
-import { configureMember, prepareRoles, siteIn, type BackupSource } from '../restore/first-member.js';
+import { configureMember, prepareRoles, siteIn } from '../restore/first-member.js';
 import { withLoadableLibraries } from '../restore/libraries.js';
 import { disableSubscriptions } from '../restore/logical.js';
 import { TIMELINES_AHEAD } from '../restore/member-data.js';
@@ -29,34 +27,12 @@ import { endOfReplay, steerTimeline, targetSettings } from '../restore/recover.j
 import { replay } from '../restore/replay.js';
 import { killRestored } from '../restore/separate-server.js';
 import { FollowerData } from './data.js';
-import { requireReady, type FutureHost } from './readiness.js';
-import { commitTimeText, describeStop, eventsBackwards, findStop, type StopPoint } from './stop-point.js';
-import { COPY_ANEW, routeOfSource, SourceArchive } from './source-archive.js';
-import { AS_REPLAYED, describeTarget } from '../../domain/backup/restore-target.js';
-import { UNDECRYPTABLE } from '../../adapters/pgbackrest/reasons.js';
+import type { FutureHost } from './readiness.js';
+import { describeStop, type StopPoint } from './stop-point.js';
+import { AS_REPLAYED } from '../../domain/backup/restore-target.js';
 import { hasEndedEarly } from '../restore/last-segment.js';
-
-const TAKE_AS_IT_IS = `To take over with what this host has, add: --to ${AS_REPLAYED}`;
-
-const lacksWal = (why: string): PgcmError =>
-  new PgcmError(
-    'refused',
-    `${why}. ${TAKE_AS_IT_IS}. To begin again with the newest backup, first run: ${COPY_ANEW}`,
-  );
-
-export interface TakeoverSource extends BackupSource {
-  readonly isAsReplayed: boolean;
-}
-
-interface TakeoverPlan {
-  /** The last segment to fetch. Undefined if there is to be no more WAL. */
-  readonly last: string | undefined;
-  /** The highest timeline in the archive. Undefined if the repository does not answer. */
-  readonly highest: number | undefined;
-  readonly archiveEnd?: bigint | undefined;
-  /** Only for a takeover at a time. */
-  readonly stop?: StopPoint;
-}
+import { anyRepository } from './earlier.js';
+import { planTakeover, TAKE_AS_IT_IS, type TakeoverPlan, type TakeoverSource } from './takeover-plan.js';
 
 /** Makes a follower's data that of a new cluster's first member. It can be repeated after an interruption. */
 export class FollowerTakeover {
@@ -128,87 +104,8 @@ export class FollowerTakeover {
     return !(await isEmpty(options.dataDirectory)) && !(await exists(join(server.data, 'PG_VERSION')));
   }
 
-  async #plan(host: FutureHost | undefined, signal: AbortSignal): Promise<TakeoverPlan> {
-    const data = this.#data;
-    const { repository, policy, isForced, isAsReplayed, target, onProgress } = this.#source;
-    const isPromoted = await data.isPromoted(signal);
-    await this.#tool.configure(repository, policy);
-    const route = await routeOfSource(this.#tool, data.record.system, signal).catch((error: unknown) => {
-      signal.throwIfAborted();
-      if (describeError(error).includes(UNDECRYPTABLE)) throw error;
-      if (isAsReplayed && isForced) return undefined;
-      throw new PgcmError(
-        'refused',
-        `${describeError(error)}. If the source is lost with its repository, add: --to ${AS_REPLAYED} --force`,
-      );
-    });
-    if (route !== undefined)
-      await data.files.saveSite(await this.#tool.readText(SITE_RECORD, signal).catch(() => undefined));
-    await requireReady(data, host, 'takeover', signal);
-    if (route === undefined) return { last: undefined, highest: undefined };
-    if (!isForced) {
-      onProgress('watching the repository, in case the source lives', 0);
-      await requireSilence(this.#tool, data.options.member, signal, {
-        seen: (await data.files.report())?.silence,
-      });
-    }
-    const { highest } = route;
-    const archive = new SourceArchive(this.#tool, route, (await data.control(signal)).segmentSize);
-    if (isAsReplayed)
-      return { last: undefined, highest, archiveEnd: await archive.end(signal).catch(() => undefined) };
-    const last = isPromoted ? await data.requireReleased() : await this.#lastSegment(archive, signal);
-    const stop =
-      target.kind === 'time'
-        ? await this.#stopAt(target.time.getTime() * 1_000 + (target.micros ?? 0), archive, last, signal)
-        : undefined;
-    // A promotion cannot be undone, so this makes sure first that the wanted WAL is there.
-    const next = archive.segmentAfter(last);
-    if (!isPromoted && stop?.leftOut === undefined && (await archive.isGap(next, signal)))
-      throw lacksWal(
-        `the archive has a gap at ${next}. To replay all before it, run this command with --follow --delay 0, and wait until its position stands still`,
-      );
-    return {
-      last: isPromoted ? undefined : last,
-      highest,
-      ...(stop && { stop, archiveEnd: await archive.end(signal) }),
-    };
-  }
-
-  /** The last segment that the replay can get to. */
-  async #lastSegment(archive: SourceArchive, signal: AbortSignal): Promise<string> {
-    const droppedBy = archive.whatDropped(await this.#data.requireReleased());
-    if (droppedBy !== undefined)
-      throw lacksWal(`after a ${droppedBy} of the source, this follower cannot replay its WAL`);
-    return archive.endOfRun(archive.segmentAt((await this.#data.position(signal)) - 1n), Infinity, signal);
-  }
-
-  /** @param time in microseconds */
-  async #stopAt(time: number, archive: SourceArchive, last: string, signal: AbortSignal): Promise<StopPoint> {
-    const data = this.#data;
-    const { target, onProgress } = this.#source;
-    onProgress('looking for that time in the WAL', 0);
-    const segments = eventsBackwards(
-      { tool: this.#tool, server: data.server, archive },
-      archive.endOf(last),
-      signal,
-    );
-    if (await data.isPromoted(signal)) return findStop(segments, time, 0n);
-    const position = await data.position(signal);
-    const stop = await findStop(segments, time, position);
-    const refusal = (why: string): PgcmError =>
-      new PgcmError(
-        'refused',
-        `${data.options.member} cannot take over at ${describeTarget(target)}, because ${why}. Choose a later time, or --to ${AS_REPLAYED}. For this time, run the command on a host that is no follower`,
-      );
-    const first = stop.leftOut?.first;
-    if (first !== undefined && first.position < position)
-      throw refusal(`it has passed that time, and has a commit from ${commitTimeText(first.time)}`);
-    if (stop.lastKept !== undefined) return stop;
-    // The follower's last commit is older than the archive. So it is older than the first backup there too.
-    const known =
-      (await data.files.report())?.lastCommitAt ?? (await this.#tool.inventory(signal)).backups[0]?.endedAt;
-    if (Date.parse(known ?? '') * 1_000 <= time) return stop;
-    throw refusal(`it has passed that time, and its data is from ${known ?? 'a later backup'}`);
+  #plan(host: FutureHost | undefined, signal: AbortSignal): Promise<TakeoverPlan> {
+    return planTakeover({ data: this.#data, source: this.#source, tool: this.#tool }, host, signal);
   }
 
   async #prepareData(plan: TakeoverPlan, signal: AbortSignal): Promise<void> {
@@ -227,8 +124,11 @@ export class FollowerTakeover {
     const timeline = await server.timeline(signal);
     await server.shutDown(signal);
     const whyNoBackups = await this.#claimRepository(plan, timeline, signal);
-    if (whyNoBackups !== undefined)
-      notes.push(`Backups are off, because ${whyNoBackups}. Run: pgcm backup setup NEW_LOCATION`);
+    notes.push(
+      whyNoBackups === undefined
+        ? `New backups go to ${this.#source.policy.location}`
+        : `Backups are off, because ${whyNoBackups}. Run: pgcm backup setup NEW_LOCATION`,
+    );
 
     // The saved file stays until the end, because a second attempt must start without these settings too.
     await replaceDurably(
@@ -249,7 +149,10 @@ export class FollowerTakeover {
   }
 
   /** Replays the rest, and leaves the server running on a new timeline. */
-  async #promote({ last, stop, highest = 0 }: TakeoverPlan, signal: AbortSignal): Promise<NeededSettings> {
+  async #promote(
+    { last, stop, highest = 0, earlier = [] }: TakeoverPlan,
+    signal: AbortSignal,
+  ): Promise<NeededSettings> {
     const data = this.#data;
     const { server } = data;
     this.#source.onProgress('replaying the rest of the WAL', 0);
@@ -263,12 +166,13 @@ export class FollowerTakeover {
     if (last !== undefined) await data.files.saveReleased(last);
     const released = timelineOf(await data.requireReleased());
     const timeline = last === undefined ? await this.#lastLocalTimeline(released) : released;
-    if (!isPromoted) await this.#steer(timeline, Math.max(highest, released) + TIMELINES_AHEAD, signal);
+    if (!isPromoted)
+      await this.#steer(timeline, Math.max(highest, released) + TIMELINES_AHEAD, earlier, signal);
     const needed = await data.neededSettings(signal);
     const settings = {
       ...replayBuffers(Infinity, await usableMemory()),
       ...needed.settings,
-      restore_command: last === undefined ? 'false' : await data.restoreCommand(this.#tool, false),
+      restore_command: last === undefined ? 'false' : await data.restoreCommand(this.#tool, earlier, false),
       recovery_target_timeline: String(timeline),
       ...targetSettings({ kind: 'end' }, before),
       archive_mode: 'on',
@@ -302,13 +206,18 @@ export class FollowerTakeover {
   }
 
   /** An interrupted attempt may have left history files for later timelines. */
-  async #steer(timeline: number, next: number, signal: AbortSignal): Promise<void> {
+  async #steer(
+    timeline: number,
+    next: number,
+    earlier: readonly PgBackRest[],
+    signal: AbortSignal,
+  ): Promise<void> {
     const { data } = this.#data.server;
     for (const name of await namesIn(join(data, WAL)))
       if (name.endsWith('.history') && timelineOf(name) > timeline) await removeFile(join(data, WAL, name));
     const file = join(data, WAL, historyName(timeline));
     if (timeline > 1 && !this.#source.isAsReplayed)
-      await this.#tool.fetch(historyName(timeline), file, data, signal);
+      await anyRepository(this.#tool, earlier).fetch(historyName(timeline), file, data, signal);
     await steerTimeline(data, { timeline, history: (await ifExists(readFile(file, 'utf8'))) ?? '' }, next);
   }
 

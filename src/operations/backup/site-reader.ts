@@ -77,8 +77,11 @@ export class SiteReader {
       const { local, standbyUser } = this.#options;
       const sql = `SELECT rolname, ${LOGIN_HASH} AS hash FROM pg_authid
         WHERE rolname IN (${quoteText(standbyUser)}, 'pgcm_proxy') ORDER BY 1`;
-      const rows = await withAnyConnection(local, signal, (connection) => connection.query(sql));
-      const values = Object.fromEntries(rows.map(({ rolname, hash }) => [textOf(rolname), textOf(hash)]));
+      const values = await withAnyConnection(local, signal, (connection) => connection.query(sql)).then(
+        (rows) => Object.fromEntries(rows.map(({ rolname, hash }) => [textOf(rolname), textOf(hash)])),
+        // A refused login has its own finding, and must not keep the rest of the record from being saved.
+        () => this.#hashes?.values,
+      );
       this.#hashes = { at: monotonic(), values };
     }
     return this.#hashes.values;

@@ -49,8 +49,6 @@ export const superviseRounds = {
   slots: 10_000,
   /** Compares PostgreSQL's files with the spec. */
   spec: 10_000,
-  /** With backups: the primary logs in during `repository`, and looks for new passwords of pgcm's roles. */
-  passwords: 10_000,
   /** Asks the other members for their newest record, which keeps the connections open. */
   peers: 10_000,
   /** While metrics are scraped: the checkup of PostgreSQL. */
@@ -63,6 +61,8 @@ export const superviseRounds = {
   orphanedMoves: 15_000,
   /** The primary looks for a backup, an expiry or a verification that is due. */
   backups: 60_000,
+  /** With backups: the primary logs in during `repository`, and looks for new passwords of pgcm's roles. */
+  passwords: 60_000,
   /** Calls the heartbeat URL while all is well. */
   heartbeat: 60_000,
   /** Saves a copy of the cluster's keys, for the history, which no member watches. */

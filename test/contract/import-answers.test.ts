@@ -55,7 +55,10 @@ it("the import's role keeps its own settings, also for the views that it owns", 
   pair.psql('CREATE MATERIALIZED VIEW days AS SELECT at::text FROM sales', 'mover');
   pair.psql('CREATE MATERIALIZED VIEW in_zone_of_server AS SELECT at::text FROM sales', 'postgres');
   assert.match(await pair.run('copy'), /^done/);
-  assert.match(await pair.run('switch'), /^refused.*another timezone, because the role mover has its own/s);
+  assert.match(
+    await pair.run('switch'),
+    /^refused.*\(1\).*Warning: [^\n]*another timezone, because the role mover has its own.*Difference: .*SUPERUSER/s,
+  );
   for (const action of ['switch', 'back'])
     assert.match(await pair.run(action, 'accept-differences'), /^done/);
   assert.equal(await pair.ask('source', 'TABLE days'), '2026-02-01 21:00:00+09');
@@ -113,7 +116,7 @@ describe('the answers that an application gets during an import', () => {
     pair.beforePause = () =>
       asApp('source', 'CREATE OR REPLACE AGGREGATE total(int) (sfunc = int4pl, stype = int, initcond = 0)');
     const said = await pair.run('switch').finally(() => (pair.beforePause = undefined));
-    assert.match(said, /^undone.*schemas differ in AGGREGATE public\.total/);
+    assert.match(said, /^undone.*a schema has changed since its comparison/);
     assert.match(await pair.run('switch', 'accept-differences'), /^refused.*AGGREGATE.*pgcm import copy/);
     assert.match(await pair.run('copy'), /^done(?!.*bringing)/s);
   });

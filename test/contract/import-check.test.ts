@@ -85,7 +85,11 @@ describe('the check of an import, and its script', () => {
     const writer = (await pair.source.connect('shop')).on('error', () => undefined);
     const inserts = [0, 3, 5].map((at) => `INSERT INTO t${at} SELECT max(id) + 1 FROM t${at}`);
     const writing = assert.rejects(writer.query(stirring(inserts.join(';'))), /terminating/);
+    await pair.ask('cluster', 'ALTER SYSTEM SET max_sync_workers_per_subscription = 3', 'postgres');
     const said = await pair.run('copy');
+    assert.equal(await pair.ask('cluster', 'SHOW max_sync_workers_per_subscription'), '3');
+    const starts = pair.cluster.log().match(/apply worker .* has started/g)?.length ?? 0;
+    assert.ok(starts > 0 && starts < 6, `the stream has begun ${starts} times for 6 tables`);
     assert.equal(/all replication slots are in use/.exec(pair.source.log())?.[0], undefined);
     assert.match(said, /^done.*1 at a time instead of 2/s);
     assert.doesNotMatch(said, /has failed/);

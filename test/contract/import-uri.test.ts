@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { rootCertificates } from 'node:tls';
-import type { ImportAccess } from '../../src/domain/operations/import.js';
+import type { ImportAccess, ImportState } from '../../src/domain/operations/import.js';
 import { readAccess } from '../../src/operations/import/source/access.js';
 import { until } from '../../src/util/time/until.js';
 import { selfSigned } from '../support/self-signed.js';
@@ -13,6 +13,19 @@ import { becomeServerUser } from './server-process.js';
 becomeServerUser();
 
 const BOUND = 'sslmode=require&channel_binding=require';
+
+const COPIED: Omit<ImportState, 'source'> = {
+  id: 'a',
+  access: 'a',
+  databases: [{ name: 'shop', admitted: [] }],
+  stage: 'ready',
+  side: 'source',
+  isRouted: true,
+  listed: [],
+  isSettled: true,
+  pausedFor: '',
+  trouble: '',
+};
 
 describe('the check of the server in a pasted URI', () => {
   const { signal } = new AbortController();
@@ -81,7 +94,11 @@ describe('the check of the server in a pasted URI', () => {
       await useMethods(method);
       // If this password were sent, the error would be that it is wrong.
       pair.login = { source, password: 'wrong' };
-      assert.match(await pair.run('check'), /^refused.*does not use channel binding/);
+      pair.state = { ...COPIED, source };
+      assert.match(
+        await pair.run('switch').finally(() => (pair.state = undefined)),
+        /^refused.*does not use channel binding/,
+      );
       const access = await read(BOUND, { host: '127.0.0.1' });
       assert.match(access.warned, /without channel binding.*is not verified/s);
       pair.login = access;
@@ -99,6 +116,21 @@ describe('the check of the server in a pasted URI', () => {
     await useMethods('scram-sha-256', 'trust');
     const { source, password, obstacles } = await read(BOUND, { password: '"m"' });
     assert.deepEqual([source.binding, password, obstacles], ['require', 'm', []]);
+  });
+
+  it("warns and goes on if the primary meets another method than the command's host", async () => {
+    const access = await read(BOUND, { host: '127.0.0.1' });
+    await useMethods('password');
+    const warned = /^done.*without channel binding.*is not verified/s;
+    pair.login = { source: access.source, password: access.password };
+    pair.databases = [];
+    assert.match(await pair.run('check'), warned);
+    pair.login = access;
+    assert.match(await pair.run('copy'), warned);
+    assert.equal(await pair.trouble(), '');
+    assert.match(await pair.run('switch', 'one-way', 'dry-run'), /^done/);
+    assert.match(await pair.run('cancel'), /^cancelled/);
+    pair.state = undefined;
   });
 
   it('copies and switches with channel binding', async () => {

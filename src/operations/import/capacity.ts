@@ -71,21 +71,14 @@ function slotsForTables(
   };
 }
 
-/**
- * PostgreSQL starts a worker for a table whether or not the source has a slot for it. So if slots are short, the
- * subscription gets only as many tables at a time as there are slots.
- */
-export async function batchesOf<T>(
+/** How many tables the source has slots for. Undefined if the cluster copies no more at once anyway. */
+export async function tableLimit(
   task: ImportTask,
   databases: readonly string[],
-  tables: readonly T[],
-): Promise<readonly (readonly T[])[]> {
+): Promise<number | undefined> {
   const [theirs, ours] = (await capacitiesOf(task, databases[0] ?? '')) as [Capacity, Capacity];
   const { free, wanted } = slotsForTables(theirs, ours, databases.length);
-  if (free >= wanted) return [tables];
-  return Array.from({ length: Math.ceil(tables.length / free) }, (_, at) =>
-    tables.slice(at * free, (at + 1) * free),
-  );
+  return free < wanted ? free : undefined;
 }
 
 const problems = (...found: readonly (ImportProblem | string | false)[]): readonly ImportProblem[] =>
@@ -158,7 +151,7 @@ export async function checkServers(
     ...(await wayBackObstacles(task, databases)),
     theirs.sends >= slots &&
       free < wanted &&
-      `the source has few free slots, so tables are copied ${free} at a time instead of ${wanted}, with a delay for each. For a faster copy, raise ${SENDERS} there by ${count + wanted - theirs.sendsNow}`,
+      `the source has few free slots, so tables are copied ${free} at a time instead of ${wanted}. For a faster copy, raise ${SENDERS} there by ${count + wanted - theirs.sendsNow}`,
     !theirs.canSignal && {
       text: `a switch can end only the sessions of roles that ${user} is a member of. For the others, run: GRANT pg_signal_backend TO ${user}`,
       statements: [`GRANT pg_signal_backend TO ${user}`],

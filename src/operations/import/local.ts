@@ -15,6 +15,7 @@ import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { retry } from '../../util/time/retry.js';
 import { saveAuthority } from './source/addresses.js';
+import { bindingWarnings } from './source/verification.js';
 import { copy } from './copy.js';
 import { finish } from './finish.js';
 import { clusterLogin, ImportServer, OWN, sourceLogin, type ImportServers } from './servers.js';
@@ -39,6 +40,11 @@ const SETTLE_PATIENCE: Milliseconds = 20_000;
 const MAX_STEPS = 150;
 
 const TARGETS: { readonly [Action in ImportAction]?: ImportSide } = { switch: 'cluster', back: 'source' };
+
+const withoutBinding = (access: ImportAccess): ImportAccess => ({
+  ...access,
+  source: { ...access.source, binding: undefined },
+});
 
 /** This member's part in `pgcm import`. Each action can be repeated after a crash, also by another member. */
 export class LocalImport {
@@ -142,7 +148,9 @@ export class LocalImport {
       access: string,
       work: (task: ImportTask) => Promise<ImportEnding>,
     ): Promise<ImportEnding> => {
-      const found = await this.#store.access(access, signal);
+      const stored = await this.#access(access, state, signal);
+      const isStart = (action === 'check' || action === 'copy') && !isCancelled;
+      const found = isStart ? await this.#tryBinding(id, stored, state, signal) : stored;
       return this.#connected(found, state, 'work', signal, (servers) =>
         work({
           ...servers,
@@ -186,6 +194,26 @@ export class LocalImport {
       return ['refused', `${text}. Run pgcm import back first, or: pgcm import finish`];
     if (action === 'finish' && state.side === 'source' && !isForced) return refusal;
     return run(state.access, (task) => finish(task, state));
+  }
+
+  /** A copy records in the state whether it uses channel binding. */
+  async #access(id: string, state: ImportState | undefined, signal: AbortSignal): Promise<ImportAccess> {
+    const access = await this.#store.access(id, signal);
+    return state?.access === id && state.source.binding === undefined ? withoutBinding(access) : access;
+  }
+
+  async #tryBinding(
+    id: string,
+    access: ImportAccess,
+    state: ImportState | undefined,
+    signal: AbortSignal,
+  ): Promise<ImportAccess> {
+    const warnings = await this.#connected(access, state, 'work', signal, ({ source }) =>
+      bindingWarnings(access, source, chosenDatabases(access, state).map(sourceNameOf)),
+    );
+    if (warnings.length === 0) return access;
+    await this.#voiceOf(id, signal).say(...warnings.map((text) => `Warning: ${text}`));
+    return withoutBinding(access);
   }
 
   async #detach(operation: OperationOf<'import'>, signal: AbortSignal): Promise<ImportEnding> {
@@ -251,7 +279,7 @@ export class LocalImport {
     signal: AbortSignal,
     work: (servers: ImportServers, signal: AbortSignal) => Promise<T>,
   ): Promise<T> {
-    const access = await this.#store.access(state.access, signal);
+    const access = await this.#access(state.access, state, signal);
     return runWithDeadline(`the source ${state.source.host}, or the cluster`, SHORT_WORK, signal, (on) =>
       this.#connected(access, state, purpose, on, (servers) => work(servers, on)),
     );

@@ -45,8 +45,7 @@ export class Readiness {
       await requireFollowing(flow);
       await createRecords(cluster, database);
       for (const text of await this.#allDifferences(flow)) this.#named.add(text);
-      for (const text of inDatabase(flow, await hiddenSettings(task, database))) this.#named.add(text);
-      await say(...(await disputedSettings(task, database)));
+      await say(...(await hiddenSettings(task, database)), ...(await disputedSettings(task, database)));
       const roles = await untouchableIn(from, database);
       if (roles.length > 0)
         problems.push(
@@ -93,9 +92,17 @@ export class Readiness {
     this.#requireNamed(await this.#allDifferences(flow));
   }
 
-  /** The same for the pause. It reads the schemas only if one has changed since, which seldom lets the switch go on. */
+  /** The same for the pause, which has no time for a dump. So the schemas must be as they were when they were compared. */
   async requireSameCatalogs(flow: Flow): Promise<void> {
-    this.#requireNamed(await this.#schemaDifferences(flow));
+    if ((await schemaStamp(flow)) !== this.#compared.get(flow.database)?.stamp) {
+      // This names most changes.
+      await requireSameSchema(flow);
+      throw new PgcmError(
+        'refused',
+        `database ${flow.database}: a schema has changed since its comparison. Repeat the command`,
+      );
+    }
+    await requireReplicated(flow);
     this.#requireNamed(await this.#carry(flow, false));
   }
 
@@ -111,21 +118,23 @@ export class Readiness {
     const { database, from } = flow;
     return yielding(task, from, database, () =>
       persisting(task, async () => [
-        ...(await this.#schemaDifferences(flow, () => rehearse(task, database))),
+        ...(await this.#schemaDifferences(flow)),
         ...(await this.#carry(flow, true)),
       ]),
     );
   }
 
-  async #schemaDifferences(flow: Flow, rehearsing?: () => Promise<Rehearsed>): Promise<readonly string[]> {
+  async #schemaDifferences(flow: Flow): Promise<readonly string[]> {
     const stamp = await schemaStamp(flow);
     const last = this.#compared.get(flow.database);
     if (stamp === last?.stamp) return requireReplicated(flow).then(() => last.found);
+    const rehearsing = (): Promise<Rehearsed> => rehearse(this.#task, flow.database);
     const ofRestore = await requireSameSchema(flow, rehearsing);
     const ofDumps = await requireSameDumps(this.#task, flow, rehearsing);
     // The applications have worked with the source's form of these objects.
     const found = inDatabase(flow, [...(flow.to.side === 'cluster' ? ofRestore : []), ...ofDumps]);
-    this.#compared.set(flow.database, { stamp, found });
+    // After a change in between, the dumps say nothing about this stamp.
+    if ((await schemaStamp(flow)) === stamp) this.#compared.set(flow.database, { stamp, found });
     return found;
   }
 

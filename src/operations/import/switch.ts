@@ -20,7 +20,6 @@ import { refreshViews } from './tables/views.js';
 import { recordTurn } from './turn.js';
 import { Readiness } from './readiness.js';
 import { unwatchWrites, unprovenRows, proveRest } from './tables/proofs.js';
-import { yielding } from './source/yielding.js';
 
 /** `pgcm import switch` and `pgcm import back` are the same steps, with the sides exchanged. After an error, see settle.ts. */
 
@@ -161,7 +160,7 @@ async function warmUp(
   const { operation, signal } = task;
   await readiness.handOverUnreplicated(flow);
   const stamp = await catalogStamp(flow);
-  await yielding(task, flow.from, flow.database, () => readiness.requireSameCatalogs(flow));
+  await readiness.requireNothingNew(flow);
   const unproven = await unprovenRows(flow);
   const lag = await catchUp(flow, signal);
   if (lag > operation.maxPause)

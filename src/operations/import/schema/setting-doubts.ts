@@ -28,7 +28,7 @@ async function settingsInUse(task: ImportTask, database: string): Promise<readon
   return all;
 }
 
-/** @returns a difference for each value of the source's server that pgcm cannot see */
+/** @returns a warning for each value of the source's server that pgcm cannot see */
 export async function hiddenSettings(task: ImportTask, database: string): Promise<readonly string[]> {
   const { source } = task;
   const stored = await storedSettings(source, database);
@@ -41,7 +41,7 @@ export async function hiddenSettings(task: ImportTask, database: string): Promis
     .filter((name) => used.some((values) => !(name in values)))
     .map(
       (name) =>
-        `views and indexes may be computed with another ${name}, because the role ${source.login.user} has its own, which hides that of ${source.title}. Store the server's value there with ALTER DATABASE`,
+        `Warning: the views and indexes of ${database} may be computed with another ${name}, because the role ${source.login.user} has its own, which hides that of ${source.title}. Store the server's value there with ALTER DATABASE`,
     );
 }
 

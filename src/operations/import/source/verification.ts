@@ -1,8 +1,8 @@
 import { sqlState } from '../../../adapters/postgres/client/connection.js';
 import { newClient } from '../../../adapters/postgres/client/login.js';
 import { describeError, hasCode } from '../../../domain/errors.js';
-import type { ImportSource } from '../../../domain/operations/import.js';
-import { describeLogin, LOGIN_LIMIT, sourceLogin } from '../servers.js';
+import type { ImportAccess, ImportSource } from '../../../domain/operations/import.js';
+import { describeLogin, type ImportServer, LOGIN_LIMIT, sourceLogin } from '../servers.js';
 import { readAuthority, systemAuthority } from './authority.js';
 import type { SourceUri } from './uri.js';
 
@@ -17,7 +17,7 @@ const NAME_THE_CA = 'Name its CA in the URI with sslmode=verify-full&sslrootcert
 
 /**
  * Decides how all later connections check the source. Earlier releases ignored `ssl=true` and `channel_binding=require`,
- * so a source that cannot meet them gets a warning instead of a refusal. No later connection falls back.
+ * so a source that cannot meet them gets a warning instead of a refusal. Only `bindingWarnings` can still change that.
  */
 export async function verifiedSource(
   uri: SourceUri,
@@ -46,9 +46,34 @@ export async function verifiedSource(
     trial.warn(
       `PgBouncer has no channel binding, so it cannot check the source when it sends clients there. ${NAME_THE_CA}`,
     );
-  else if (unmet.length > 0)
-    trial.warn(`the source ${host} is not verified, so another server could pose as it. ${NAME_THE_CA}`);
+  else if (unmet.length > 0) trial.warn(unverified(source));
   return source;
+}
+
+const unverified = ({ host }: ImportSource): string =>
+  `the source ${host} is not verified, so another server could pose as it. ${NAME_THE_CA}`;
+
+const ALL_DATABASES = `SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate AND has_database_privilege(oid, 'CONNECT')`;
+
+/**
+ * The source's pg_hba.conf may have another method for the primary than for the command's host.
+ * @param named the databases by their names on the source. Empty for all.
+ * @returns the warnings with which the import must go on without channel binding. Empty if it need not.
+ */
+export async function bindingWarnings(
+  { source, password }: ImportAccess,
+  server: ImportServer,
+  named: readonly string[],
+): Promise<readonly string[]> {
+  if (source.binding === undefined) return [];
+  const databases =
+    named.length > 0 ? named : await server.list('postgres', ALL_DATABASES).catch(() => ['postgres']);
+  const why = await whyUnbound(source, { password, databases });
+  if (why === undefined) return [];
+  return [
+    `the primary goes on without channel binding: ${why}`,
+    ...(source.authority === '' ? [unverified(source)] : []),
+  ];
 }
 
 /** A wrong password, a closed or missing database, and a server that is full or starts. */
@@ -58,12 +83,12 @@ const UNRELATED_STATES = /^(28P01|42501|3D000|53|57)/;
 const isUnrelated = (error: unknown): boolean =>
   UNRELATED_STATES.test(sqlState(error) ?? '') ||
   (error instanceof Error &&
-    ('syscall' in error || /Connection terminated|socket disconnected/.test(error.message))) ||
+    ('syscall' in error || /Connection terminated|socket disconnected|pg_hba\.conf/.test(error.message))) ||
   hasCode(error, 'timed-out');
 
 async function whyUnbound(
   source: ImportSource,
-  { password, databases }: VerificationTrial,
+  { password, databases }: Omit<VerificationTrial, 'warn'>,
 ): Promise<string | undefined> {
   if (source.tls === 'disable') return 'it needs TLS, and the URI has sslmode=disable';
   for (const database of databases) {
@@ -73,6 +98,8 @@ async function whyUnbound(
       await session.connect(LOGIN_LIMIT);
     } catch (error) {
       if (!isUnrelated(error)) return describeLogin(error);
+      // A source that does not answer would cost the same wait for each database.
+      if (hasCode(error, 'timed-out')) break;
     } finally {
       session.close();
     }

@@ -33,7 +33,7 @@ import { publish, type SourceTable, dropPublications } from './publications.js';
 import { createRecords, differingTables, doubtfulTables, foreignTables } from '../records.js';
 import { proveTables } from './proofs.js';
 import { type CreationSteps, stepsFor, createEntries } from '../schema/create.js';
-import { batchesOf } from '../capacity.js';
+import { withinSlots } from './worker-limit.js';
 import { describeProblem } from '../problems.js';
 import { copyRoles } from '../rights/roles.js';
 import { adoptSettings } from '../schema/adopt-settings.js';
@@ -187,7 +187,7 @@ export class DatabaseCopy {
     await prepareWorkers(flow);
     await cluster.rows(database, `ALTER SUBSCRIPTION ${OWN} ENABLE`);
     await withdraw(flow, await differingTables(cluster, database));
-    await this.#workers.untilCopied();
+    await withinSlots(task, this.#databases, () => this.#workers.untilCopied());
 
     const steps = await this.#updateSchema();
     await this.#copyRows(steps);
@@ -278,10 +278,10 @@ export class DatabaseCopy {
     await task.say(
       `bringing ${tables.length} of the ${all.length} tables in ${database}: ${some(tables.map(({ name }) => name))}`,
     );
-    for (const batch of await batchesOf(task, this.#databases, tables)) {
-      await addTables(flow, batch, applied, task.signal);
+    await withinSlots(task, this.#databases, async () => {
+      await addTables(flow, tables, applied, task.signal);
       await this.#workers.untilCopied();
-    }
+    });
   }
 
   async #complete({ indexes, rest }: CreationSteps): Promise<void> {

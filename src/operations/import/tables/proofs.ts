@@ -29,11 +29,23 @@ const STAMPS = `
     ARRAY(SELECT e.xmin::text FROM pg_attribute JOIN pg_enum e ON enumtypid = atttypid WHERE attrelid = c.oid ORDER BY attnum, e.oid),
     ARRAY(SELECT indkey::text FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident) ORDER BY 1),
     CASE WHEN $1 THEN ARRAY(SELECT oid::text FROM pg_publication_rel WHERE prrelid = c.oid ORDER BY 1)
-      ELSE ARRAY(SELECT xmin::text FROM pg_subscription_rel WHERE srrelid = c.oid ORDER BY 1) END)::text
-    -- Two schemas with equal tables can swap their names for a while.
-    || concat((SELECT xmin FROM pg_namespace n WHERE n.oid = c.relnamespace AND $1
-      AND EXISTS (SELECT FROM pg_class twin WHERE twin.relname = c.relname AND twin.oid <> c.oid AND twin.relkind = 'r' AND twin.relpersistence = 'p')))) AS stamp
-  FROM ${TABLES} c`;
+      ELSE ARRAY(SELECT xmin::text FROM pg_subscription_rel WHERE srrelid = c.oid ORDER BY 1) END)::text) AS stamp,
+    CASE WHEN $1 AND count(*) OVER twins > 1 THEN concat(';', version, ';', sum(version) OVER twins - version) ELSE '' END AS schemas
+  FROM ${TABLES} c JOIN (SELECT oid, xmin::text::int8 FROM pg_namespace) n (relnamespace, version) USING (relnamespace)
+  WINDOW twins AS (PARTITION BY relname)`;
+
+/**
+ * Two schemas can swap their names for a while, and so receive the rows of each other's tables. That rewrites the rows of
+ * both in pg_namespace, while a GRANT on a schema rewrites one. So if other tables have the same name, a stamp ends with the
+ * versions of the table's schema and of theirs, and one of the two must stay.
+ */
+function mayHaveSwapped(proof: string, stamp: string): boolean {
+  const [, own, others] = proof.split(';');
+  const [, ownNow, othersNow] = stamp.split(';');
+  return own !== ownNow && others !== othersNow;
+}
+
+const withoutSchemas = (stamp: string): string => stamp.replace(/;.*/, '');
 
 interface TableProof {
   readonly table: ComparedTable;
@@ -45,17 +57,27 @@ interface TableProof {
 async function proofsOf(flow: Flow): Promise<readonly TableProof[]> {
   const { database, from } = flow;
   const stamps = await onBoth(flow, async (server) => {
-    const rows = await server.rows<{ name: string; stamp: string }>(database, STAMPS, server === from);
-    return new Map(rows.map(({ name, stamp }) => [name, stamp]));
+    const rows = await server.rows<{ name: string; stamp: string; schemas: string }>(
+      database,
+      STAMPS,
+      server === from,
+    );
+    return new Map(rows.map((row) => [row.name, row]));
   });
   const stored = await serversOf(flow).cluster.rows<{ proof: string; restless: string[] }>(
     database,
     `SELECT proof, restless FROM ${OWN}.tables WHERE proof IS NOT NULL`,
   );
-  const proofs = new Map(stored.map(({ proof, restless }) => [proof, restless]));
+  const proofs = new Map(stored.map((row) => [withoutSchemas(row.proof), row]));
   return (await comparedTables(flow)).map((table) => {
-    const stamp = stamps.map((side) => side.get(table.name)).join();
-    return { table, stamp, restless: proofs.get(stamp) };
+    const sides = stamps.map((side) => side.get(table.name));
+    const stamp = sides.map((side) => side?.stamp).join() + (sides[0]?.schemas ?? '');
+    const found = proofs.get(withoutSchemas(stamp));
+    return {
+      table,
+      stamp,
+      restless: found && !mayHaveSwapped(found.proof, stamp) ? found.restless : undefined,
+    };
   });
 }
 

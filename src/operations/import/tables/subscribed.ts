@@ -140,4 +140,6 @@ export async function cleanUpAfterWorkers(flow: Flow, signal: AbortSignal): Prom
   );
   for (const slot of slots) await dropSlot({ ...flow, slot }, signal);
   await alterOwnRole(flow, 'RESET %I', `key || '=' || value IN ${ROLE_SETTINGS}`);
+  // An interrupted copy may have left a limit: see worker-limit.ts.
+  await to.rows('postgres', 'SELECT pg_reload_conf()');
 }

@@ -1,0 +1,61 @@
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import { unprovenRows } from '../../src/operations/import/tables/proofs.js';
+import { ImportServer } from '../../src/operations/import/servers.js';
+import { ImportPair } from './import-pair.js';
+import { becomeServerUser } from './server-process.js';
+
+becomeServerUser();
+
+const SCHEMA = `CREATE SCHEMA a; CREATE SCHEMA b; CREATE TABLE a.t (id int PRIMARY KEY); CREATE TABLE b.t (id int PRIMARY KEY);
+  CREATE TABLE jobs (id serial PRIMARY KEY, n int); CREATE DOMAIN amount AS int; CREATE MATERIALIZED VIEW ids AS SELECT id FROM jobs`;
+
+const DAILY_WORK = `TRUNCATE jobs; ANALYZE jobs; REFRESH MATERIALIZED VIEW ids; CREATE TEMP TABLE scratch (id serial);
+  GRANT SELECT (n) ON jobs TO PUBLIC; GRANT USAGE ON TYPE amount TO PUBLIC; GRANT USAGE ON SCHEMA a TO PUBLIC;
+  CREATE OR REPLACE VIEW kept AS SELECT 1 AS one; CREATE OR REPLACE AGGREGATE total(int) (sfunc = int4pl, stype = int);
+  DROP VIEW IF EXISTS renewed; CREATE VIEW renewed AS TABLE jobs; COMMENT ON VIEW renewed IS 'the same';
+  DROP FUNCTION IF EXISTS pass CASCADE; CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+  CREATE TRIGGER pass BEFORE INSERT ON jobs FOR EACH ROW EXECUTE FUNCTION pass();
+  DROP INDEX IF EXISTS by_n; CREATE INDEX by_n ON jobs (n); ALTER TABLE jobs ALTER n SET DEFAULT 1`;
+
+const SWAP = 'ALTER SCHEMA a RENAME TO c; ALTER SCHEMA b RENAME TO a; ALTER SCHEMA c RENAME TO b';
+
+describe("an application's daily work during an import", () => {
+  let pair: ImportPair;
+  before(async () => {
+    pair = await ImportPair.start({ logging_collector: 'off', log_statement: 'all' });
+    pair.psql('ALTER ROLE mover SUPERUSER', 'postgres');
+    pair.psql(`${SCHEMA}; ${DAILY_WORK}`);
+    assert.match(await pair.run('copy'), /^done/);
+  });
+  after(() => pair.stop());
+
+  it('keeps the proofs after a GRANT on a schema, but not after two schemas have swapped their names', async (t) => {
+    const flow = pair.flow(t);
+    const from = new ImportServer('source', flow.from);
+    t.after(() => from.close());
+    const unproven = async (): Promise<string[]> =>
+      (await unprovenRows({ ...flow, from })).map(({ table }) => table.name).sort();
+    assert.match(await pair.run('switch', 'dry-run'), /^done/);
+    pair.psql('GRANT USAGE ON SCHEMA a TO PUBLIC; GRANT CREATE ON SCHEMA a TO PUBLIC');
+    assert.deepEqual(await unproven(), []);
+    pair.psql(`${SWAP}; ${SWAP}`);
+    assert.deepEqual(await unproven(), ['a.t', 'b.t']);
+  });
+
+  for (const [action, side, work] of [
+    ['switch', 'source', DAILY_WORK],
+    ['back', 'cluster', `${DAILY_WORK}; COMMENT ON TABLE jobs IS 'new'`],
+  ] as const)
+    it(`lets ${action} succeed without a dump in the pause`, async () => {
+      const dumps = (): number => pair.source.log().match(/SET synchronize_seqscans TO off/g)?.length ?? 0;
+      let earlier = 0;
+      pair.beforePause = async () => {
+        await pair.ask(side, `SET ROLE app; ${work}`);
+        earlier = dumps();
+      };
+      assert.match(await pair.run(action), /^done/);
+      assert.ok(earlier > 0);
+      assert.equal(dumps(), earlier);
+    });
+});

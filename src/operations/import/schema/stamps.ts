@@ -37,9 +37,10 @@ const DEFINITIONS: Readonly<Record<string, readonly [columns: string, condition:
     'conrelid::regclass, contypid::regtype, conname, conislocal, pg_get_constraintdef(oid)',
     inSchemas('connamespace'),
   ],
+  // Recent minor releases of PostgreSQL give a new column the option pg_attver, with another value each time.
   attribute: [
     `attrelid::regclass, attnum, attname, atttypid::regtype, atttypmod, attcollation, attnotnull, attidentity, attgenerated,
-     attislocal, attstattarget, attstorage, attcompression, attoptions, attfdwoptions`,
+     attislocal, attstattarget, attstorage, attcompression, attfdwoptions, ARRAY(SELECT o FROM unnest(attoptions) o WHERE o !~ '^pg_attver=')`,
     `${ofRelations('attrelid')} AND attnum > 0 AND NOT attisdropped`,
   ],
   attrdef: ['adrelid::regclass, adnum, pg_get_expr(adbin, adrelid)', ofRelations('adrelid')],

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { closeSync, existsSync, mkdirSync, openSync, readdirSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { eventually } from '../support/eventually.js';
@@ -50,14 +51,21 @@ describe('a follower that is behind when its source gets a new repository', () =
     folder.remove();
   });
 
-  it('replays the rest of the old one after a pause, and then deletes its keys', async () => {
+  it('replays the rest of the old one after a pause, stays readable while it hangs, and then deletes its keys', async () => {
     await read('SELECT pg_wal_replay_pause()');
     await says(/the replay is paused/);
     await archiveRow();
     await moveTo('second');
     await archiveRow();
+    // Whoever opens this pipe hangs, as on a dead NFS server.
+    const info = join(at('first/archive'), readdirSync(at('first/archive'))[0] ?? '', 'archive.info');
+    renameSync(info, at('info'));
+    execFileSync('mkfifo', [info]);
     await follow();
     await answers(`SELECT pg_get_wal_replay_pause_state()`, 'paused');
+    const pipe = openSync(info, 'r+');
+    renameSync(at('info'), info);
+    closeSync(pipe);
     const hasKeys = () => existsSync(join(follower.state, 'follower/earlier'));
     assert.deepEqual([await read(ROWS), hasKeys()], [0, true]);
     await read('SELECT pg_wal_replay_resume()');

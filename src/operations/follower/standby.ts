@@ -1,3 +1,4 @@
+import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 import { textOf, withConnection } from '../../adapters/postgres/client/connection.js';
 import { DatabaseTrials, listDatabases } from '../../adapters/postgres/rehearsal/databases.js';
 import { timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
@@ -38,6 +39,7 @@ export class FollowerStandby {
   readonly #redirects = new Map<string, string>();
   /** All that can change only at a start, as it was at the last one. */
   #startedFor: string | undefined;
+  #earlier: readonly PgBackRest[] = [];
 
   constructor(data: FollowerData) {
     this.#data = data;
@@ -63,6 +65,16 @@ export class FollowerStandby {
     this.#startedFor = wanted;
   }
 
+  /** Give only the earlier repositories that have just answered. One that hangs would stop PostgreSQL's start and replay. */
+  async alsoRead(earlier: readonly PgBackRest[]): Promise<void> {
+    const data = this.#data;
+    const commands = (tools: readonly PgBackRest[]): string =>
+      tools.map((one) => one.restoreCommand(data.server.data)).join();
+    // This rewrites the script that PostgreSQL runs.
+    if (commands(earlier) !== commands(this.#earlier)) await data.restoreCommand(data.tool, earlier, true);
+    this.#earlier = earlier;
+  }
+
   async #start(timeline: number, signal: AbortSignal): Promise<void> {
     const data = this.#data;
     const { server } = data;
@@ -78,7 +90,7 @@ export class FollowerStandby {
       // Whoever dumps a dropped table must not be cancelled when the replay gets to the drop.
       max_standby_archive_delay: data.record.delay > 0 ? '-1' : '30s',
       // The service reports a repository that fails. PostgreSQL only tries again, and stays readable.
-      restore_command: `${await data.restoreCommand(data.tool, await data.earlier.tools(), true)} || exit 1`,
+      restore_command: `${await data.restoreCommand(data.tool, this.#earlier, true)} || exit 1`,
       wal_retrieve_retry_interval: '2s',
       recovery_target_timeline: String(timeline),
     };

@@ -98,3 +98,15 @@ describe('the check of an import, and its script', () => {
     pair.assertEqualDumps();
   });
 });
+
+it('a copy ends the limit on workers that an interrupted one has left', async (t) => {
+  const pair = await ImportPair.start();
+  t.after(() => pair.stop());
+  pair.psql('CREATE TABLE t (id int PRIMARY KEY)');
+  await pair.ask('cluster', `ALTER SYSTEM SET max_sync_workers_per_subscription = '0x0001'`, 'postgres');
+  assert.match(await pair.run('copy', 'one-way'), /^done/);
+  assert.equal(
+    await pair.ask('cluster', `SELECT count(*) FROM pg_file_settings WHERE name ~ '^max_sync'`),
+    '0',
+  );
+});

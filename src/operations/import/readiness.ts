@@ -26,6 +26,7 @@ export class Readiness {
   readonly #named = new Set<string>();
   /** For each database, the last comparison of its schemas. */
   readonly #compared = new Map<string, { readonly stamp: string; readonly found: readonly string[] }>();
+  #rehearsing: Promise<unknown> = Promise.resolve();
 
   constructor(task: ImportTask, databases: readonly string[]) {
     this.#task = task;
@@ -124,11 +125,18 @@ export class Readiness {
     );
   }
 
+  /** All rehearsals use one folder, so they take turns. */
+  #rehearse(database: string): Promise<Rehearsed> {
+    const result = this.#rehearsing.then(() => rehearse(this.#task, database));
+    this.#rehearsing = result.catch(() => undefined);
+    return result;
+  }
+
   async #schemaDifferences(flow: Flow): Promise<readonly string[]> {
     const stamp = await schemaStamp(flow);
     const last = this.#compared.get(flow.database);
     if (stamp === last?.stamp) return requireReplicated(flow).then(() => last.found);
-    const rehearsing = (): Promise<Rehearsed> => rehearse(this.#task, flow.database);
+    const rehearsing = (): Promise<Rehearsed> => this.#rehearse(flow.database);
     const ofRestore = await requireSameSchema(flow, rehearsing);
     const ofDumps = await requireSameDumps(this.#task, flow, rehearsing);
     // The applications have worked with the source's form of these objects.

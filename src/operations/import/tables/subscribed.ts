@@ -2,6 +2,7 @@ import { type Flow, OWN, rejectionOf } from '../servers.js';
 import { subscribedPublications, subscriptionOid, stopSubscription, dropSlot } from '../stream.js';
 import { OBJECT_IN_USE } from './blockage.js';
 import { filledPublications, sourceTables, sharedTables, type SourceTable } from './publications.js';
+import { endWorkerLimit } from './worker-limit.js';
 import { createRecords } from '../records.js';
 import { until } from '../../../util/time/until.js';
 import { databaseIn } from '../databases.js';
@@ -140,6 +141,5 @@ export async function cleanUpAfterWorkers(flow: Flow, signal: AbortSignal): Prom
   );
   for (const slot of slots) await dropSlot({ ...flow, slot }, signal);
   await alterOwnRole(flow, 'RESET %I', `key || '=' || value IN ${ROLE_SETTINGS}`);
-  // An interrupted copy may have left a limit: see worker-limit.ts.
-  await to.rows('postgres', 'SELECT pg_reload_conf()');
+  await endWorkerLimit(to);
 }

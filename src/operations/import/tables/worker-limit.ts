@@ -1,10 +1,13 @@
 import type { Milliseconds } from '../../../domain/time.js';
 import { until } from '../../../util/time/until.js';
 import { tableLimit } from '../capacity.js';
-import { literal } from '../servers.js';
+import { type ImportServer, literal } from '../servers.js';
 import type { ImportTask } from '../task.js';
 
 const SETTING = 'max_sync_workers_per_subscription';
+
+/** pgcm writes its limit in this spelling, to tell it from an administrator's. */
+const MARK = '0x000';
 
 const WRITTEN = `SELECT setting FROM pg_file_settings
   WHERE name = '${SETTING}' AND sourcefile LIKE '%/postgresql.auto.conf' ORDER BY seqno DESC`;
@@ -36,7 +39,14 @@ export async function withinSlots(
     await until(isLoaded, { what: `changing ${SETTING}`, every: 5, limit: RELOAD_LIMIT }, signal);
   };
   const former = await cluster.value('postgres', WRITTEN);
-  await write(String(limit));
+  await write(literal(`${MARK}${limit.toString(16)}`));
   await reload(true).finally(() => write(former === undefined ? 'DEFAULT' : literal(former)));
   await work().finally(() => reload(false));
+}
+
+/** Ends the limit that an interrupted copy has left. */
+export async function endWorkerLimit(cluster: ImportServer): Promise<void> {
+  if ((await cluster.value('postgres', WRITTEN))?.startsWith(MARK) === true)
+    await cluster.rows('postgres', `ALTER SYSTEM RESET ${SETTING}`);
+  await cluster.rows('postgres', 'SELECT pg_reload_conf()');
 }

@@ -34,6 +34,10 @@ describe('roles with names that mean something to PgBouncer', () => {
     await postgres.stop();
   });
 
+  /** pg returns an array of results for several statements. */
+  const query = async (sql: string) =>
+    [await admin.query<Record<string, unknown>>(sql)].flat().flatMap(({ rows }) => rows);
+
   for (const version of ['old', 'new'] as const) {
     it(`neither open the console, nor lock anybody out (${version} PgBouncer)`, async (t) => {
       const databases = `* = host=127.0.0.1 port=${postgres.port}`;
@@ -50,8 +54,7 @@ describe('roles with names that mean something to PgBouncer', () => {
         ...{ file, bouncers: [server.bouncer], log: new FakeLog() },
         admin: { name: 'pgbouncer', secret: 'secret' },
         primary: () => parseAddress('127.0.0.1'),
-        ask: () =>
-          askClients({ query: async (sql) => (await admin.query<Record<string, unknown>>(sql)).rows }),
+        ask: () => askClients({ query }),
         consoleUsers: (signal) => consoleUsersIn([server.iniFile], signal),
         afterReload: () => Promise.resolve(void (isReloaded = true)),
       });

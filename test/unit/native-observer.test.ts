@@ -149,13 +149,13 @@ class Host {
     });
   }
 
-  async begin(): Promise<this> {
+  async begin({ hasRecord = true } = {}): Promise<this> {
     await this.shared.recall(never);
     await this.shared.run(never);
     await new Promise<void>((resolve) => this.postgres.listen(0, '127.0.0.1', resolve));
     const { port } = this.postgres.address() as AddressInfo;
     this.tells({ members: ['pg01', 'pg02'].map((name) => listed(name, port)) });
-    this.writes(record);
+    if (hasRecord) this.writes(record);
     return this;
   }
 
@@ -199,6 +199,17 @@ const listed = (name: string, port: number): ListedMember => ({
  * to etcd.
  */
 describe('how a member judges the cluster state and chooses its next action', () => {
+  // Pacemaker's score combines the last look with the newest record.
+  it('a restarted standby is in doubt until a look has found it promotable', async () => {
+    const host = await new Host('pg01').begin({ hasRecord: false });
+    [host.run, host.role] = ['second', { ...standby, receives: false }];
+    assert.equal((await host.look()).isInDoubt, true, 'without a record');
+    host.writes({ ...record, entitled: new Map([['pg01', 0x300n]]) });
+    assert.equal((await host.look()).isInDoubt, true, 'before its entry');
+    host.role = { ...standby, receives: false, position: 0x300n };
+    assert.equal((await host.look()).isInDoubt, false);
+  });
+
   describe('on a standby that accepts no connections yet', () => {
     let host: Host;
     beforeEach(async () => {

@@ -45,7 +45,7 @@ class Member {
     listen: () => Promise.resolve(),
     createRecord: (instances) => Promise.resolve(void this.did.push(`first record of ${instances}`)),
   });
-  #isLooping = false;
+  isLooping = false;
 
   constructor() {
     const { store, postgres } = this;
@@ -63,10 +63,10 @@ class Member {
       },
     };
     const run = async (signal: AbortSignal): Promise<void> => {
-      this.#isLooping = true;
+      this.isLooping = true;
       await untilAborted(signal);
       await delay(5);
-      this.#isLooping = false;
+      this.isLooping = false;
     };
     const parts = {
       ...{ loop: { run }, server, shared: this.shared },
@@ -112,9 +112,9 @@ class Member {
   }
 
   async #act(what: string): Promise<void> {
-    const wasLooping = this.#isLooping;
+    const wasLooping = this.isLooping;
     await delay(100);
-    this.did.push(wasLooping || this.#isLooping ? `${what} while the control loop runs` : what);
+    this.did.push(wasLooping || this.isLooping ? `${what} while the control loop runs` : what);
   }
 }
 
@@ -163,6 +163,40 @@ describe('a promotion that Pacemaker orders', () => {
     await delay(5_000);
     await member.take('monitor');
     assert.deepEqual(member.did, ['score -INFINITY', 'score 100']);
+  });
+
+  for (const local of [{ state: 'standby' }, { state: 'starting', recovery: 'waits' }] as const) {
+    it(`lets the control loop clear a doubt that has crossed the order (${local.state})`, async () => {
+      member.decide({ local: local.state, mayLackWal: true });
+      member.report({ ...local, isInDoubt: true });
+      const status = member.take('promote');
+      await delay(1_000);
+      assert.ok(member.isLooping, 'the others get no report to answer');
+      member.decide({ mayLackWal: false, isPromotable: true });
+      member.report(local);
+      assert.equal(await status, OCF.success);
+    });
+  }
+
+  it('withdraws the score with a new doubt, and restores it before the promotion', async () => {
+    member.report({ isInDoubt: true });
+    assert.deepEqual(member.did.splice(0), ['score -INFINITY']);
+    member.report({ state: 'starting', recovery: 'replays' });
+    member.report({ state: 'starting', recovery: 'waits' });
+    member.decide({ isPromotable: true });
+    assert.equal(await member.take('promote'), OCF.success);
+    assert.deepEqual(member.did, ['score -INFINITY', 'score 70', 'promote 5', 'score 1005']);
+  });
+
+  it('is refused soon if another member has more WAL', async () => {
+    Object.assign(member.shared, { report: () => ({ walEnd: 10n }), failedClaims: () => 0 });
+    member.report({ isInDoubt: true, walEnd: 9n });
+    assert.equal(await Promise.race([member.take('promote'), delay(4_000)]), OCF.error);
+  });
+
+  it('is refused if a doubt stays', async () => {
+    member.report({ isInDoubt: true });
+    await assertRefused();
   });
 
   it('restores the score first, if a backlog has just withdrawn it', async () => {

@@ -41,7 +41,7 @@ describe('the score with which Pacemaker chooses the next primary', () => {
 
   it('a member that may have lost WAL gets -INFINITY', () => {
     for (const local of [{}, { streams: true }, { state: 'starting', recovery: 'waits' }] as const)
-      assert.equal(score({ ...local, mayLackWal: true }), '-INFINITY');
+      assert.equal(score({ ...local, isInDoubt: true }), '-INFINITY');
   });
 
   it('only a member with every acknowledged commit may be promoted; a streaming standby scores higher', () => {

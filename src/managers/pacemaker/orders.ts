@@ -11,6 +11,7 @@ import { periodically } from '../../util/tasks/periodically.js';
 import type { Decision, DecisionName, View } from '../../member/decide/decide.js';
 import type { DirectedParts, Director } from '../../member/director.js';
 import type { LocalView } from '../../member/observe/local-view.js';
+import { longestWal } from '../../member/observe/wal/own-end.js';
 import { becomePrimary } from '../../member/act/promotion.js';
 import { answerOf, OCF, type Report } from './answers.js';
 import { decideUnderPacemaker, isDown, repairsOf } from './decisions.js';
@@ -20,6 +21,9 @@ import { primaryScore, rate, type Scores } from './scores.js';
 /** After PostgreSQL starts, a standby may need this long to replay the WAL that it already has. */
 const REPLAY_TIMEOUT: Milliseconds = 3_000;
 const REPLAY_CHECK_INTERVAL: Milliseconds = 20;
+
+/** How long a promote action waits for the members to compare their WAL. No other member is promoted meanwhile. */
+const DOUBT_TIMEOUT: Milliseconds = 10_000;
 
 /**
  * How long a start action waits for PostgreSQL. The wait is limited, because Pacemaker promotes no member while a start
@@ -69,6 +73,8 @@ export class AgentOrders implements Director {
   #hasBacklog = false;
   /** The same, when this member was last rated. */
   #hadBacklog = false;
+  /** Whether that rating has withdrawn the score. */
+  #isWithdrawn = false;
   /** True if PostgreSQL is down and the control loop cannot start it. */
   #isBlocked = false;
   /** Whether the control loop's last failure was a timeout. The loop tries again, and may well succeed. */
@@ -120,11 +126,13 @@ export class AgentOrders implements Director {
 
   onReport(local: LocalView, doing: string, problem: string | undefined, isTimeout = false): void {
     this.#isSlow = isTimeout;
-    const hasWaited = this.#lastReport.value?.mayLackWal === true && local.mayLackWal !== true;
+    const last = this.#lastReport.value;
+    const hasWaited = last?.isInDoubt === true && local.isInDoubt !== true;
+    const hasNewDoubt = local.isInDoubt === true && last?.state === local.state && last.isInDoubt !== true;
     this.#lastReport.set({ ...local, problem: problem ?? (this.#isBlocked ? doing : undefined) });
     const hasDied = isDown(local.state) && !this.#mayStart;
     // These change who is promoted. Tell Pacemaker now, instead of waiting for the next monitor action.
-    if (hasDied || hasWaited || this.#hasBacklog !== this.#hadBacklog) this.#rate(local);
+    if (hasDied || hasWaited || hasNewDoubt || this.#hasBacklog !== this.#hadBacklog) this.#rate(local);
   }
 
   /**
@@ -150,6 +158,7 @@ export class AgentOrders implements Director {
       hasBacklog: this.#hasBacklog,
     });
     this.#hadBacklog = this.#hasBacklog;
+    this.#isWithdrawn = rating?.score === '-INFINITY';
     if (rating !== undefined) scores.follow(rating);
   }
 
@@ -303,6 +312,21 @@ export class AgentOrders implements Director {
     }
   }
 
+  /**
+   * A doubt can return after the score was sent, for example while another member reads its WAL again. The control loop
+   * must run meanwhile, because the others answer its reports.
+   */
+  async #whileInDoubt(end: Milliseconds, signal: AbortSignal): Promise<void> {
+    const { shared } = this.#parts ?? {};
+    while (monotonic() < end) {
+      const { isInDoubt, recovery, walEnd } = await this.#awaitReport(signal);
+      if (isInDoubt !== true && recovery !== 'replays') return;
+      // A member with more WAL should be promoted instead.
+      if (walEnd !== undefined && shared?.trusted && longestWal(shared, shared.trusted) > walEnd) return;
+      await this.#lastReport.changed(end - monotonic(), signal);
+    }
+  }
+
   async #awaitReport(signal: AbortSignal): Promise<Report> {
     for (;;) {
       signal.throwIfAborted();
@@ -331,7 +355,9 @@ export class AgentOrders implements Director {
   async #promote(signal: AbortSignal): Promise<void> {
     const { scores, log } = this.#options;
     try {
+      const end = monotonic() + DOUBT_TIMEOUT;
       await this.#untilUp(() => false, signal);
+      await this.#whileInDoubt(end, signal);
       await this.#runExclusively(async () => {
         if (this.#parts === undefined) return;
         // Clients are waiting. `#isPrimary` checks again whether this member may be promoted, which takes time. Skip
@@ -340,12 +366,13 @@ export class AgentOrders implements Director {
         const { promotion, shared } = this.#parts;
         // The order has crossed the withdrawal of the score. Pacemaker would demote a primary without one.
         this.#hasBacklog = false;
-        if (this.#hadBacklog && this.#lastReport.value !== undefined) this.#rate(this.#lastReport.value);
+        const last = this.#lastReport.value;
+        if (this.#isWithdrawn && last !== undefined) this.#rate({ ...last, isInDoubt: false });
         // The move counts as planned if the old primary has reported that it stepped down. If the old primary's host is
         // dead, there is no report, and the move counts as unplanned.
         const old = shared.report(shared.trusted?.primary ?? '');
         const isPlanned = old !== undefined && old.state !== 'primary';
-        const isStarting = this.#lastReport.value?.state === 'starting';
+        const isStarting = last?.state === 'starting';
         const promoted = await becomePrimary(
           promotion,
           isPlanned ? 'planned' : undefined,
@@ -383,7 +410,8 @@ export class AgentOrders implements Director {
       if (view.isConfirmed) return true;
       if (view.isPromotable) return false;
       const entitled = [...(shared.trusted?.entitled.keys() ?? [])];
-      if (monotonic() > end || view.local !== 'standby' || !entitled.includes(this.#options.member)) {
+      const isUp = view.local === 'standby' || view.mayLackWal === true;
+      if (monotonic() > end || !isUp || !entitled.includes(this.#options.member)) {
         const only = entitled.includes(this.#options.member)
           ? 'the local PostgreSQL may have lost some of its WAL, or pgcm has not started it as a standby'
           : `the record in etcd allows only the promotion of ${entitled.join(' and ')}`;

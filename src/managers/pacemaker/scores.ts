@@ -40,7 +40,7 @@ export interface Rating {
 export function rate(situation: ScoreSituation): Rating | undefined {
   const { member, record, local, comesBack, hasSuccessor, hasBacklog } = situation;
   const isEntitled = record?.entitled.has(member) === true;
-  const isCandidate = isEntitled && local.mayLackWal !== true && hasBacklog !== true;
+  const isCandidate = isEntitled && local.isInDoubt !== true && hasBacklog !== true;
   switch (local.state) {
     case 'primary': {
       const isConfirmed = record?.primary === member && record.timeline === local.timeline;

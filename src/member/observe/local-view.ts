@@ -35,8 +35,8 @@ export interface LocalView {
   readonly keptCommits?: string | undefined;
   readonly stoppedCopy?: string | undefined;
   readonly badPage?: string | undefined;
-  /** See `View`. */
-  readonly mayLackWal?: boolean;
+  /** Whether this standby has restarted, and is not yet found promotable. Unlike `View.mayLackWal`, it needs no record. */
+  readonly isInDoubt?: boolean;
   /** The member whose WAL this one fetches before its promotion, and where its own WAL ends. */
   readonly donor?: { readonly name: string; readonly after: TimelineSwitch } | undefined;
   readonly progress?: string | undefined;

@@ -201,7 +201,7 @@ export class Observer {
       },
       signal,
     );
-    const { mayLackWal, keptCommits, donor } = wal.local;
+    const { keptCommits, donor } = wal.local;
     const { access } = this;
     const view: View = {
       maintenance: shared.maintenance,
@@ -214,7 +214,7 @@ export class Observer {
       primary,
       stream: wal.kept === undefined ? this.stream.look(local, record, primary, signal) : 'differs',
       isPromotable: wal.isPromotable,
-      ...(mayLackWal === true && { mayLackWal }),
+      ...(wal.mayLackWal && { mayLackWal: true }),
       ...(donor !== undefined && donor.name !== this.stream.follows?.name && { hasNewDonor: true }),
       ...(keptCommits !== undefined && { keepsCommits: true }),
       ...(this.#backlog.isShrinking(local.position, local.replayed, monotonic()) && { hasBacklog: true }),

@@ -35,9 +35,10 @@ export interface WalSighting {
 export interface WalStanding {
   /** See `View`. */
   readonly isPromotable: boolean;
+  readonly mayLackWal: boolean;
   readonly kept: KeptCommits | undefined;
   readonly advice: string | undefined;
-  readonly local: Pick<LocalView, keyof WalFigures | 'donor' | 'keptCommits' | 'mayLackWal'>;
+  readonly local: Pick<LocalView, keyof WalFigures | 'donor' | 'keptCommits' | 'isInDoubt'>;
 }
 
 /** Finds out whether this member's WAL allows its promotion, and what it tells the others about that WAL. */
@@ -73,12 +74,16 @@ export class WalWatch {
     const { awaited, donor, ...figures } = this.contest.look(record, entry, signal);
 
     const mayLackWal = isEligible && !this.proof.isProven && awaited !== undefined;
+    const isPromotable = isEligible && !mayLackWal;
+    const isUp = local.state === 'standby' || local.recovery === 'waits';
+    const isInDoubt = isUp && !this.proof.isProven && !isPromotable;
     const keptCommits = describeKept(kept);
     return {
-      isPromotable: isEligible && !mayLackWal,
+      isPromotable,
+      mayLackWal,
       kept,
       advice: keptCommits ?? (mayLackWal && missesPrimary ? awaited : undefined),
-      local: { ...figures, keptCommits, mayLackWal, donor: mayLackWal ? donor : undefined },
+      local: { ...figures, keptCommits, isInDoubt, donor: mayLackWal ? donor : undefined },
     };
   }
 

@@ -16,6 +16,7 @@ import {
 } from '../console-connection.js';
 import { multipliedBy } from '../../../util/time/limits.js';
 import { readConnectionLimits, type LimitCheck } from './connection-limits.js';
+import { isLogin } from './login-wait.js';
 import { isReady, poolOf, type PoolWaker } from './pool-waker.js';
 
 /** Just before TCP's fourth repetition of a packet. */
@@ -44,6 +45,19 @@ interface DelayedClient extends TcpPeer {
 
 /** The pools that have yet to log in, each with the clients that PgBouncer could refuse until then. */
 type PendingPools = Map<string, DelayedClient[]>;
+
+interface ServedPools {
+  readonly pools: ReadonlySet<string>;
+  readonly at: Milliseconds;
+}
+
+/** The pools whose clients had waited in vain before the pause, for longer than the rule lasts. */
+function stuckPools(clients: readonly ConsoleRow[], before: ServedPools | undefined): ReadonlySet<string> {
+  if (before === undefined) return new Set();
+  const seconds = (monotonic() - before.at + LONGEST_DELAY) / 1_000;
+  const overdue = clients.filter(({ state, wait }) => state === 'waiting' && Number(wait) > seconds);
+  return new Set(overdue.map(poolOf).filter((pool) => !before.pools.has(pool)));
+}
 
 /** Removes the clients that PgBouncer would serve now from `pools`, and returns them. */
 function takeServed(pools: PendingPools, servers: readonly ConsoleRow[]): readonly TcpPeer[] {
@@ -77,6 +91,9 @@ export class LoginGate {
   readonly #log: Log | undefined;
   readonly #problems = new LogOnce();
   #hasIdlePools = false;
+  #servedBefore: ServedPools | undefined;
+  /** These count as refused as soon as no login runs. See `stuckPools`. */
+  #stuck: ReadonlySet<string> = new Set();
   /** Where the databases led when the pause began. */
   #ledTo: ReadonlyMap<unknown, string> | undefined;
   /** With a new host, PgBouncer itself makes new clients wait for a login. Otherwise transactions may be open. */
@@ -112,6 +129,12 @@ export class LoginGate {
     } catch (error) {
       return signal.aborted ? undefined : describeError(error);
     }
+  }
+
+  /** Call this just before a planned pause, but not before a repeated PAUSE. */
+  noteServers(servers: readonly ConsoleRow[]): void {
+    const pools = new Set(servers.filter((server) => !isLogin(server)).map(poolOf));
+    this.#servedBefore = { pools, at: monotonic() };
   }
 
   /** Call this when a PAUSE has been sent. It protects the clients now, and the rule would keep their transactions open. */
@@ -157,7 +180,7 @@ export class LoginGate {
     } finally {
       this.#gate.dismiss();
       if (pools.size > 0) this.#opening = this.#open(pools, this.#hasMoved, watching.signal);
-      this.#ledTo = undefined;
+      this.#ledTo = this.#servedBefore = undefined;
     }
   }
 
@@ -174,6 +197,7 @@ export class LoginGate {
     this.#hasIdlePools = idle.length > 0;
     for (const pool of idle) pools.set(pool, []);
     if (pools.size === 0) return;
+    this.#stuck = stuckPools(clients, this.#servedBefore);
     const [before, now] = [this.#ledTo, destinationsOf(databases)];
     this.#hasMoved =
       before !== undefined &&
@@ -242,7 +266,9 @@ export class LoginGate {
       if (served.length > 0) await this.#gate.spare(served);
       if (left.some((pool) => hasWaiting(pool) && isLoggingIn(pool))) return false;
       const isAtLimit = await (limits ??= readConnectionLimits(this.#console, signal));
-      const isLoginDue = left.some((pool) => hasWaiting(pool) && !isAtLimit(pool, servers));
+      const isLoginDue = left.some(
+        (pool) => hasWaiting(pool) && !this.#stuck.has(poolOf(pool)) && !isAtLimit(pool, servers),
+      );
       if (isLoginDue && ++checksWithoutLogin < CHECKS_UNTIL_REFUSED) return false;
       // At a limit, only a waiting client makes PgBouncer free a connection.
       const pending = left.filter(

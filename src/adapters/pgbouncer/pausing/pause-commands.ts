@@ -125,6 +125,7 @@ export class PauseCommands {
     await this.#logins.untilServers((all) => {
       const servers = all.filter((server) => isIn(scope, server));
       if (this.#gate !== undefined) this.#bouncer.waker.noteEmptied(servers.map(poolOf));
+      if (!this.isPaused) this.#gate?.noteServers(servers);
       return !servers.some(isLogin);
     }, signal);
   }

@@ -43,7 +43,7 @@ it('the version of the package names the build, and is higher than that of the r
   };
   const version = await hosts.check(host, "dpkg-query --show --showformat='${Version}' pgcm");
   assert.ok(version.endsWith(`.${id}`), version);
-  await hosts.check(host, `dpkg --compare-versions ${version} gt 0.3.0`);
+  await hosts.check(host, `dpkg --compare-versions ${version} gt 0.4.0`);
 });
 
 it('the package has the web page, the alert rules and the dashboard', async () => {

@@ -116,7 +116,7 @@ describe('the answers that an application gets during an import', () => {
     pair.beforePause = () =>
       asApp('source', 'CREATE OR REPLACE AGGREGATE total(int) (sfunc = int4pl, stype = int, initcond = 0)');
     const said = await pair.run('switch').finally(() => (pair.beforePause = undefined));
-    assert.match(said, /^undone.*a schema has changed since its comparison/);
+    assert.match(said, /^undone.*AGGREGATE.*pgcm import copy/);
     assert.match(await pair.run('switch', 'accept-differences'), /^refused.*AGGREGATE.*pgcm import copy/);
     assert.match(await pair.run('copy'), /^done(?!.*bringing)/s);
   });

@@ -58,4 +58,53 @@ describe("an application's daily work during an import", () => {
       assert.ok(earlier > 0);
       assert.equal(dumps(), earlier);
     });
+
+  /** Runs `work` before each of the first pauses. @returns the number of pauses, and the result */
+  async function disturbed(action: string, times: number, work: () => unknown): Promise<string> {
+    let pauses = 0;
+    pair.beforePause = async () => (pauses += 1) <= times && (await work());
+    const said = await pair.run(action).finally(() => (pair.beforePause = undefined));
+    return `${pauses} ${said}`;
+  }
+
+  const grant = (): void => pair.psql('GRANT USAGE ON SCHEMA a, b TO PUBLIC');
+  const setPages = (pages: number): Promise<unknown> =>
+    pair.ask('source', `UPDATE pg_class SET relpages = ${pages} WHERE relname = 't'`);
+
+  it('gives up after three pauses if GRANTs keep voiding the proof of a large table', async () => {
+    pair.psql(`COMMENT ON TABLE jobs IS 'new'`);
+    await setPages(10_000);
+    assert.match(await disturbed('switch', Infinity, grant), /^3 undone.*a\.t.*GRANT/);
+    pair.psql('INSERT INTO a.t VALUES (1)');
+  });
+
+  it('finds the rows that differ after a swap of schemas at the last moment', async () => {
+    const swap = (): void => pair.psql(`${SWAP}; INSERT INTO a.t VALUES (2); ${SWAP}`);
+    assert.match(await disturbed('switch', 1, swap), /^1 undone.*a\.t differs/);
+    assert.match(await pair.run('copy'), /^done/);
+  });
+
+  it('compares again outside of the pause after GRANTs, if the tables are large together', async () => {
+    await setPages(5_000);
+    assert.match(await disturbed('switch', 1, grant), /^2 done/);
+  });
+
+  it('pauses again after a migration of both sides at the last moment', async () => {
+    const migrate = async (): Promise<void> => {
+      for (const side of ['source', 'cluster'] as const)
+        await pair.ask(side, 'BEGIN READ WRITE; ALTER TABLE jobs ADD note text; COMMIT');
+      await pair.ask('cluster', `INSERT INTO jobs (note) VALUES ('once')`);
+    };
+    assert.match(await disturbed('back', 1, migrate), /^2 done/);
+    pair.assertEqualDumps();
+  });
+
+  it('goes back although an aggregate has got other hints for the planner', async () => {
+    assert.match(await pair.run('switch'), /^done/);
+    await pair.ask(
+      'cluster',
+      'CREATE OR REPLACE AGGREGATE total(int) (sfunc = int4pl, stype = int, sspace = 8, parallel = safe)',
+    );
+    assert.match(await pair.run('back'), /^done/);
+  });
 });

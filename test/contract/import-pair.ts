@@ -57,6 +57,8 @@ export class ImportPair {
   state: ImportState | undefined;
   /** A test may put in the class of another build. */
   Import = LocalImport;
+  /** The name of the primary. */
+  member = 'pg01';
   databases = ['shop'];
   hashes: ImportAccess['hashes'] = [['app', scramHash('app')]];
   /** Replaces the login without TLS. */
@@ -183,7 +185,7 @@ export class ImportPair {
       }),
     };
     const options = {
-      member: 'pg01',
+      member: this.member,
       dataDirectory: cluster.data,
       stateDirectory: cluster.folder,
       logFile: join(cluster.folder, 'postgresql.log'),

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { rootCertificates } from 'node:tls';
-import type { ImportAccess, ImportState } from '../../src/domain/operations/import.js';
+import { type ImportAccess, importFindings, type ImportState } from '../../src/domain/operations/import.js';
 import { readAccess } from '../../src/operations/import/source/access.js';
 import { until } from '../../src/util/time/until.js';
 import { selfSigned } from '../support/self-signed.js';
@@ -17,6 +17,7 @@ const BOUND = 'sslmode=require&channel_binding=require';
 const COPIED: Omit<ImportState, 'source'> = {
   id: 'a',
   access: 'a',
+  boundMembers: ['pg01'],
   databases: [{ name: 'shop', admitted: [] }],
   stage: 'ready',
   side: 'source',
@@ -131,6 +132,42 @@ describe('the check of the server in a pasted URI', () => {
     assert.match(await pair.run('switch', 'one-way', 'dry-run'), /^done/);
     assert.match(await pair.run('cancel'), /^cancelled/);
     pair.state = undefined;
+  });
+
+  it('lets each new primary try channel binding once, and never takes it from one that has had it', async (t) => {
+    t.after(async () => {
+      await useMethods('scram-sha-256');
+      await pair.run('cancel');
+      [pair.state, pair.member] = [undefined, 'pg01'];
+    });
+    const isBound = (): Promise<unknown> =>
+      pair.ask('cluster', `SELECT subconninfo ~ 'channel_binding' FROM pg_subscription`);
+    const status = (): string => importFindings(pair.state)[0]?.text ?? '';
+    pair.login = await read(BOUND, { host: '127.0.0.1' });
+    assert.match(await pair.run('copy'), /^done/);
+    pair.member = 'pg02';
+    await pair.trouble();
+
+    // A login that fails for another reason decides nothing.
+    pair.member = 'pg03';
+    await useMethods('reject');
+    assert.match(String(await pair.trouble()), /cannot reach/);
+    assert.doesNotMatch(status(), /binding/);
+    await useMethods('password');
+    await pair.trouble();
+    assert.equal(await isBound(), false);
+    assert.match(status(), /without channel binding on pg03.*not verified/);
+    pair.psql('INSERT INTO t VALUES (2)');
+    assert.match(await pair.run('switch', 'one-way', 'dry-run'), /^done/);
+    // With the same access, this is a copy that goes on after an interruption.
+    assert.match(await pair.run('copy'), /^done/);
+
+    for (const member of ['pg01', 'pg02']) {
+      pair.member = member;
+      assert.match(String(await pair.trouble()), /does not use channel binding/);
+      assert.equal(await isBound(), true);
+      assert.match(await pair.run('copy'), /^(refused|stopped).*does not use channel binding/s);
+    }
   });
 
   it('copies and switches with channel binding', async () => {

@@ -68,6 +68,11 @@ describe('the source of an import', () => {
     }
   });
 
+  it("is stored with the members' trials of channel binding", () => {
+    const state = { ...STATE, boundMembers: ['pg01'], unboundMembers: ['pg02'] };
+    assert.deepEqual(importRecord.parse(Buffer.from(importRecord.stored(state)), ''), state);
+  });
+
   it('is stored with and without channel binding', () => {
     for (const source of [STATE.source, { ...STATE.source, binding: 'require' } as const]) {
       assert.deepEqual(importSource.parse(source), source);

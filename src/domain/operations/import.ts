@@ -53,6 +53,9 @@ export interface ImportState {
   /** The id of the `ImportAccess`. */
   readonly access: string;
   readonly source: ImportSource;
+  /** The members that have logged in with the channel binding of `source`, and those that go on without it. */
+  readonly boundMembers?: readonly string[] | undefined;
+  readonly unboundMembers?: readonly string[] | undefined;
   readonly databases: readonly ImportedDatabase[];
   readonly stage: (typeof importStages)[number];
   /** The side that admits the applications. Its change is the commit of a switch. */
@@ -122,6 +125,13 @@ export function describeImport({ stage, side, source }: ImportState): { text: st
     : { text: `${from} has switched to this cluster`, advice: 'When all is well, run: pgcm import finish' };
 }
 
+function bindingWarning(state: ImportState): string {
+  const { source, unboundMembers = [] } = state;
+  if (unboundMembers.length === 0 || !isImporting(state)) return '';
+  const risk = source.authority === '' ? ', so the source is not verified there' : '';
+  return `. Warning: it goes on without channel binding on ${unboundMembers.join(', ')}${risk}. See the source's pg_hba.conf`;
+}
+
 export function importFindings(state: ImportState | undefined): readonly Finding[] {
   if (state === undefined || state.stage === 'ended') return [];
   const { text, advice } = describeImport(state);
@@ -130,7 +140,7 @@ export function importFindings(state: ImportState | undefined): readonly Finding
       ? 'repeat pgcm import copy, which cures the cause or names it, or run: pgcm cancel import'
       : 'pgcm import back --dry-run names the cause. See "Repair the way back" in the manual, or run: pgcm import finish';
   return [
-    finding('operation', '', `${text}. ${advice}`),
+    finding('operation', '', `${text}${bindingWarning(state)}. ${advice}`),
     ...(state.trouble === '' || !isImporting(state)
       ? []
       : [finding('import-stalled', '', state.trouble, remedy)]),

@@ -81,7 +81,13 @@ export async function copy(task: ImportTask, stored: ImportState | undefined): P
   if (isCheck) return ['done', `pgcm import copy can bring ${some(databases)} from ${access.source.host}`];
   const { state } = await task.store.change(
     {
-      ...{ access: operation.target ?? '', source: access.source, stage: 'copying', side: 'source' },
+      ...{ access: operation.target ?? '', stage: 'copying', side: 'source' },
+      // A copy that goes on after an interruption keeps what the members have found.
+      ...(earlier?.access !== operation.target && {
+        source: access.source,
+        boundMembers: access.source.binding && [task.options.member],
+        unboundMembers: undefined,
+      }),
       ...{
         isRouted: earlier?.isRouted ?? false,
         listed: stored?.listed ?? [],

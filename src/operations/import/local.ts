@@ -15,6 +15,7 @@ import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { retry } from '../../util/time/retry.js';
 import { saveAuthority } from './source/addresses.js';
+import { alignSubscriptions, primaryAccess, withoutBinding } from './source/member-binding.js';
 import { bindingWarnings } from './source/verification.js';
 import { copy } from './copy.js';
 import { finish } from './finish.js';
@@ -40,11 +41,6 @@ const SETTLE_PATIENCE: Milliseconds = 20_000;
 const MAX_STEPS = 150;
 
 const TARGETS: { readonly [Action in ImportAction]?: ImportSide } = { switch: 'cluster', back: 'source' };
-
-const withoutBinding = (access: ImportAccess): ImportAccess => ({
-  ...access,
-  source: { ...access.source, binding: undefined },
-});
 
 /** This member's part in `pgcm import`. Each action can be repeated after a crash, also by another member. */
 export class LocalImport {
@@ -82,7 +78,7 @@ export class LocalImport {
     const state = await this.#store.read(signal);
     try {
       if (state?.isSettled === false)
-        await this.#briefly(state, 'work', signal, (servers, on) =>
+        await this.#briefly(await this.#primaryAccess(state, signal), state, 'work', signal, (servers, on) =>
           settle(servers, this.#store, on, isCopyNext),
         );
       this.#unsettled = '';
@@ -101,20 +97,27 @@ export class LocalImport {
       // A former primary would keep WAL for its slots forever. A server that is down is cleaned up later.
       const sql = `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
         WHERE pg_is_in_recovery() AND slot_type = 'logical' AND slot_name ~ '^${OWN}_'`;
-      await this.#briefly(state, 'watch', signal, ({ cluster }) => cluster.rows('postgres', sql)).catch(
-        () => undefined,
-      );
+      await this.#store
+        .access(state.access, signal)
+        .then((access) =>
+          this.#briefly(access, state, 'watch', signal, ({ cluster }) => cluster.rows('postgres', sql)),
+        )
+        .catch(() => undefined);
       return;
     }
     const unsettled = state.isSettled ? '' : this.#unsettled;
     let released: readonly string[] = [];
-    const found = await this.#briefly(state, 'watch', signal, async (servers) => {
+    const look = async (servers: ImportServers, access: ImportAccess): Promise<string> => {
       const protection = await protectWrites(servers, state);
       released = protection.released;
+      await alignSubscriptions(servers, access, state);
       if (unsettled !== '') return unsettled;
       await setPatience(servers.cluster, state.side === 'source');
       return protection.errors[0] ?? troubleOf(servers, state, this.#senders);
-    }).catch((error: unknown) => unsettled || unreachable(error));
+    };
+    const found = await this.#primaryAccess(state, signal)
+      .then((access) => this.#briefly(access, state, 'watch', signal, (servers) => look(servers, access)))
+      .catch((error: unknown) => unsettled || unreachable(error));
     // A subscription needs some seconds to begin.
     const lasting = this.#hadTrouble || state.trouble !== '' ? found : '';
     const trouble = oneLine([...released, lasting].filter(Boolean).join('; '));
@@ -148,11 +151,13 @@ export class LocalImport {
       access: string,
       work: (task: ImportTask) => Promise<ImportEnding>,
     ): Promise<ImportEnding> => {
-      const stored = await this.#access(access, state, signal);
-      const isStart = (action === 'check' || action === 'copy') && !isCancelled;
-      const found = isStart ? await this.#tryBinding(id, stored, state, signal) : stored;
-      return this.#connected(found, state, 'work', signal, (servers) =>
-        work({
+      const isRunning = state?.access === access;
+      const found = isRunning
+        ? await this.#primaryAccess(state, signal)
+        : await this.#tryBinding(id, await this.#store.access(access, signal), state, signal);
+      return this.#connected(found, state, 'work', signal, async (servers) => {
+        if (isRunning) await alignSubscriptions(servers, found, state);
+        return work({
           ...servers,
           ...this.#voiceOf(id, signal),
           operation,
@@ -162,8 +167,8 @@ export class LocalImport {
           store: this.#store,
           options: this.#options,
           pauser: this.#pauser,
-        }),
-      );
+        });
+      });
     };
     if (action === 'check' || action === 'copy') {
       if (!isCancelled) return run(target, (task) => copy(task, state));
@@ -196,10 +201,8 @@ export class LocalImport {
     return run(state.access, (task) => finish(task, state));
   }
 
-  /** A copy records in the state whether it uses channel binding. */
-  async #access(id: string, state: ImportState | undefined, signal: AbortSignal): Promise<ImportAccess> {
-    const access = await this.#store.access(id, signal);
-    return state?.access === id && state.source.binding === undefined ? withoutBinding(access) : access;
+  #primaryAccess(state: ImportState, signal: AbortSignal): Promise<ImportAccess> {
+    return primaryAccess(this.#store, state, this.#options.member, signal);
   }
 
   async #tryBinding(
@@ -273,13 +276,13 @@ export class LocalImport {
     };
   }
 
-  async #briefly<T>(
+  #briefly<T>(
+    access: ImportAccess,
     state: ImportState,
     purpose: 'work' | 'watch',
     signal: AbortSignal,
     work: (servers: ImportServers, signal: AbortSignal) => Promise<T>,
   ): Promise<T> {
-    const access = await this.#access(state.access, state, signal);
     return runWithDeadline(`the source ${state.source.host}, or the cluster`, SHORT_WORK, signal, (on) =>
       this.#connected(access, state, purpose, on, (servers) => work(servers, on)),
     );

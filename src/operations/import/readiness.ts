@@ -13,6 +13,7 @@ import type { RowsDiffer } from './tables/contents.js';
 import { requireReplicated, requireSameDumps, requireSameSchema } from './schema/differences.js';
 import { adoptSettings } from './schema/adopt-settings.js';
 import { schemaStamp } from './schema/stamps.js';
+import { StaleComparison } from './stale.js';
 import { catchUp, copySequences, isSubscribed, hasSlot } from './stream.js';
 import { proveTables } from './tables/proofs.js';
 import { copyExtensionRows, changedExtensionRows } from './tables/extension-rows.js';
@@ -95,14 +96,8 @@ export class Readiness {
 
   /** The same for the pause, which has no time for a dump. So the schemas must be as they were when they were compared. */
   async requireSameCatalogs(flow: Flow): Promise<void> {
-    if ((await schemaStamp(flow)) !== this.#compared.get(flow.database)?.stamp) {
-      // This names most changes.
-      await requireSameSchema(flow);
-      throw new PgcmError(
-        'refused',
-        `database ${flow.database}: a schema has changed since its comparison. Repeat the command`,
-      );
-    }
+    if ((await schemaStamp(flow)) !== this.#compared.get(flow.database)?.stamp)
+      throw new StaleComparison(`database ${flow.database}: a schema has changed since its comparison`);
     await requireReplicated(flow);
     this.#requireNamed(await this.#carry(flow, false));
   }

@@ -11,6 +11,7 @@ import type { Unproven } from './tables/contents.js';
 import { scramHash } from '../../util/crypto/scram.js';
 import { literal, OWN, reversed, SENDER_OPTIONS, some, type Flow, type ImportServer } from './servers.js';
 import { settle, openSide } from './settle.js';
+import { allOrStale, StaleComparison } from './stale.js';
 import { catchUp, drain, subscribe, createSlot, markPosition } from './stream.js';
 import { beginPause, flowsOf, namesIn, type ImportEnding, type ImportTask, persisting } from './task.js';
 import { prepareReceiver } from './schema/adopt-settings.js';
@@ -31,6 +32,18 @@ interface Prepared {
   readonly unproven: readonly Unproven[];
 }
 
+interface SwitchAttempt {
+  readonly task: ImportTask;
+  readonly readiness: Readiness;
+  /** Where the clients shall go. */
+  readonly side: ImportSide;
+  readonly isOneWay: boolean;
+  readonly isLast: boolean;
+}
+
+/** Each attempt may pause the clients. */
+const MOST_ATTEMPTS = 3;
+
 export async function switchTo(
   task: ImportTask,
   state: ImportState,
@@ -43,40 +56,66 @@ export async function switchTo(
   const readiness = new Readiness(task, names);
   await readiness.requireReady(flows, side === 'cluster' && !isOneWay);
   if (side === 'cluster') await nameOtherDatabases(task, names);
-  await say('comparing the rows that are not proven yet, while the clients work');
-  for (const flow of flows) await readiness.requireEqualRows(flow);
-  await task.progress('the materialized views are refreshed');
-  // A dry run changes nothing on the source.
-  if (side === 'cluster' || !operation.isDryRun)
-    for (const flow of flows) await persisting(task, () => refreshViews(flow));
-  const admitted = (): Promise<ImportedDatabase[]> =>
-    Promise.all(state.databases.map((database) => admittedTo(task[state.side], database)));
-  await say(...changesOnSource(side, isOneWay, await persisting(task, admitted)));
+  const compare = async (): Promise<void> => {
+    await say('comparing the rows that are not proven yet, while the clients work');
+    for (const flow of flows) await readiness.requireEqualRows(flow);
+    await task.progress('the materialized views are refreshed');
+    // A dry run changes nothing on the source.
+    if (side === 'cluster' || !operation.isDryRun)
+      for (const flow of flows) await persisting(task, () => refreshViews(flow));
+  };
+  await compare();
+  await say(...changesOnSource(side, isOneWay, await persisting(task, () => admitted(task, state))));
   if (operation.isDryRun)
     return [
       'done',
       `pgcm has found no difference in the rows, and would send the clients to ${task[side].title}`,
     ];
 
-  await store.change({ isSettled: false }, signal);
+  for (let count = 1; ; count += 1) {
+    const isLast = count === MOST_ATTEMPTS;
+    await store.change({ isSettled: false }, signal);
+    if (count > 1) {
+      for (const flow of flows) await readiness.requireNothingNew(flow);
+      await compare();
+    }
+    const result = await trySwitch({ task, readiness, side, isOneWay, isLast }, state);
+    if (result instanceof StaleComparison && isLast) throw result;
+    for (const server of [task.source, task.cluster]) server.disconnect();
+    await settle(task, store, signal);
+    if (result instanceof StaleComparison) {
+      await say(`${result.change}. The clients go on, and pgcm compares again`);
+      continue;
+    }
+    await task.progress(`${task[state.side].title} follows`);
+    if (!isOneWay) await Promise.all(flows.map((flow) => drain(reversed(flow), signal)));
+    if (result.length > 0) throw new PgcmError('unavailable', result.join('; '));
+    return ['done', switched(side)];
+  }
+}
+
+const admitted = (task: ImportTask, { databases, side }: ImportState): Promise<ImportedDatabase[]> =>
+  Promise.all(databases.map((database) => admittedTo(task[side], database)));
+
+/** @returns the same as `whilePaused` */
+async function trySwitch(
+  attempt: SwitchAttempt,
+  state: ImportState,
+): Promise<readonly string[] | StaleComparison> {
+  const { task, readiness, side, isOneWay } = attempt;
+  const flows = flowsOf(task, state);
   await task.progress(`the transactions that are open on ${task[side].title} have ended`);
   if (!isOneWay) await prepareReturn(task, flows.map(reversed), side);
   // Hours may have passed since the first table was compared.
   for (const flow of flows) await readiness.requireNothingNew(flow);
   for (const flow of flows) await readiness.requireEqualRows(flow);
   for (const flow of flows) await unwatchWrites(flow);
-  const warm = await Promise.all(flows.map((flow) => warmUp(task, readiness, flow)));
-  const databases = await admitted();
-  await store.change({ databases }, signal);
+  const warm = await allOrStale(flows.map((flow) => warmUp(attempt, flow)));
+  if (warm instanceof StaleComparison) return warm;
+  const databases = await admitted(task, state);
+  await task.store.change({ databases }, task.signal);
   const prepared = warm.map((one, at) => ({ ...one, database: databases[at] as ImportedDatabase }));
-  const problems = await whilePaused(task, readiness, prepared, side);
-
-  for (const server of [task.source, task.cluster]) server.disconnect();
-  await settle(task, store, signal);
-  await task.progress(`${task[state.side].title} follows`);
-  if (!isOneWay) await Promise.all(flows.map((flow) => drain(reversed(flow), signal)));
-  if (problems.length > 0) throw new PgcmError('unavailable', problems.join('; '));
-  return ['done', switched(side)];
+  return whilePaused(attempt, prepared, state.side);
 }
 
 export const switched = (side: ImportSide): string =>
@@ -153,15 +192,14 @@ async function clusterAddress({ cluster, addresses }: ImportTask): Promise<(dbna
 
 /** Does the work of the pause once, so that little is left and the caches are filled. */
 async function warmUp(
-  task: ImportTask,
-  readiness: Readiness,
+  { task, readiness, isLast }: SwitchAttempt,
   flow: Flow,
 ): Promise<Omit<Prepared, 'database'>> {
   const { operation, signal } = task;
   await readiness.handOverUnreplicated(flow);
   const stamp = await catalogStamp(flow);
   await readiness.requireNothingNew(flow);
-  const unproven = await unprovenRows(flow);
+  const unproven = await unprovenRows(flow, isLast);
   const lag = await catchUp(flow, signal);
   if (lag > operation.maxPause)
     throw new PgcmError(
@@ -171,13 +209,13 @@ async function warmUp(
   return { flow, stamp, unproven };
 }
 
-/** @returns what has gone wrong with resuming the clients */
+/** @returns what has gone wrong with resuming the clients after the switch, or why they go on at the former side */
 async function whilePaused(
-  task: ImportTask,
-  readiness: Readiness,
+  attempt: SwitchAttempt,
   prepared: readonly Prepared[],
-  side: ImportSide,
-): Promise<readonly string[]> {
+  former: ImportSide,
+): Promise<readonly string[] | StaleComparison> {
+  const { task } = attempt;
   const { operation, store, say, signal } = task;
   await say('pausing the clients');
   await store.change({ pausedFor: operation.id }, signal);
@@ -190,20 +228,24 @@ async function whilePaused(
     adapts: false,
     isDerived: true,
   };
-  await runWithDeadline('handing over the last changes', left, signal, (on) =>
-    Promise.all(prepared.map((one) => handOver(readiness, one, manyListeners(on)))),
+  const handed = await runWithDeadline('handing over the last changes', left, signal, (on) =>
+    allOrStale(prepared.map((one) => handOver(attempt, one, manyListeners(on)))),
   );
+  const isStale = handed instanceof StaleComparison;
+  const side = isStale ? former : attempt.side;
   await store.change({ side }, signal);
   await Promise.all(prepared.map(({ database }) => openSide(task[side], database)));
   if (side === 'cluster') await untilReplayed(task.cluster, prepared[0]?.database.name ?? '', signal);
   await store.change({ pausedFor: '' }, signal);
   const { elapsed, problems } = await reached('ended');
   await say(`clients have waited ${formatSeconds(elapsed)}`);
-  return problems;
+  if (isStale && problems.length > 0)
+    throw new PgcmError('unavailable', [handed.change, ...problems].join('; '));
+  return isStale ? handed : problems;
 }
 
 async function handOver(
-  readiness: Readiness,
+  { readiness, isLast }: SwitchAttempt,
   { flow, database, stamp, unproven }: Prepared,
   signal: AbortSignal,
 ): Promise<void> {
@@ -213,7 +255,7 @@ async function handOver(
   const hasChanged = (await catalogStamp(flow)) !== stamp;
   if (hasChanged) await readiness.requireSameCatalogs(flow);
   await drain(flow, signal, position);
-  await proveRest(flow, hasChanged ? await unprovenRows(flow) : unproven);
+  await proveRest(flow, hasChanged ? await unprovenRows(flow, isLast) : unproven);
   await readiness.handOverUnreplicated(flow);
   // The subscription has not waited for the disks. This session has seen its commits, so no crash has lost them since.
   await recordTurn(flow);

@@ -95,13 +95,19 @@ export async function requireSameSchema(
   return describeChanged(found);
 }
 
-const TUNING = /\s*^ALTER .* ALTER COLUMN .* SET (STATISTICS|STORAGE|COMPRESSION) \w+;$/gm;
+const TUNING: Readonly<Record<string, RegExp>> = {
+  TABLE: /\s*^ALTER .* ALTER COLUMN .* SET (STATISTICS|STORAGE|COMPRESSION) \w+;$/gm,
+  AGGREGATE: /,\n {4}(M?SSPACE|PARALLEL) = \w+/g,
+};
 
 /** Leaves out what changes no answer. `requireSameSchema` compares the definitions of indexes. */
 const withoutTuning = (entries: readonly DumpEntry[]): readonly DumpEntry[] =>
   entries
     .filter(({ type }) => !['COMMENT', 'STATISTICS', 'INDEX'].includes(type))
-    .map((entry) => (entry.type === 'TABLE' ? { ...entry, sql: entry.sql.replaceAll(TUNING, '') } : entry));
+    .map((entry) => {
+      const tuning = TUNING[entry.type];
+      return tuning === undefined ? entry : { ...entry, sql: entry.sql.replaceAll(tuning, '') };
+    });
 
 /** Like `requireSameSchema`, for all that pg_dump shows. It takes longer, and waits for the locks of a migration. */
 export async function requireSameDumps(

@@ -40,7 +40,10 @@ export function sourceAddress(
   };
 }
 
-export const subscriptionAddress = ({ source, access }: ImportTask, database: string): string =>
+export const subscriptionAddress = (
+  { source, access }: Pick<ImportTask, 'source' | 'access'>,
+  database: string,
+): string =>
   conninfo({
     ...sourceAddress(access.source, source.nameOf(database), AUTHORITY_FILE),
     application_name: OWN,

@@ -17,7 +17,7 @@ const NAME_THE_CA = 'Name its CA in the URI with sslmode=verify-full&sslrootcert
 
 /**
  * Decides how all later connections check the source. Earlier releases ignored `ssl=true` and `channel_binding=require`,
- * so a source that cannot meet them gets a warning instead of a refusal. Only `bindingWarnings` can still change that.
+ * so a source that cannot meet them gets a warning instead of a refusal. The primary makes its own trial of channel binding.
  */
 export async function verifiedSource(
   uri: SourceUri,
@@ -92,17 +92,24 @@ async function whyUnbound(
 ): Promise<string | undefined> {
   if (source.tls === 'disable') return 'it needs TLS, and the URI has sslmode=disable';
   for (const database of databases) {
-    const session = newClient({ ...sourceLogin(source, password), database });
-    session.client.on('error', () => undefined);
-    try {
-      await session.connect(LOGIN_LIMIT);
-    } catch (error) {
-      if (!isUnrelated(error)) return describeLogin(error);
-      // A source that does not answer would cost the same wait for each database.
-      if (hasCode(error, 'timed-out')) break;
-    } finally {
-      session.close();
-    }
+    const error = await loginError(source, password, database);
+    if (error !== undefined && !isUnrelated(error)) return describeLogin(error);
+    // A source that does not answer would cost the same wait for each database.
+    if (hasCode(error, 'timed-out')) break;
   }
   return undefined;
+}
+
+/** Logs in, and out again. @returns undefined if that works */
+export async function loginError(source: ImportSource, password: string, database: string): Promise<unknown> {
+  const session = newClient({ ...sourceLogin(source, password), database });
+  session.client.on('error', () => undefined);
+  try {
+    await session.connect(LOGIN_LIMIT);
+    return undefined;
+  } catch (error) {
+    return error;
+  } finally {
+    session.close();
+  }
 }

@@ -10,9 +10,9 @@ import {
   requireEqual,
   narrow,
 } from './contents.js';
-import { type Flow, onBoth, serversOf, OWN, restoring, literal } from '../servers.js';
+import { type Flow, onBoth, serversOf, OWN, restoring, literal, some } from '../servers.js';
 import type { ImportTask } from '../task.js';
-import { PgcmError } from '../../../domain/errors.js';
+import { StaleComparison } from '../stale.js';
 
 /**
  * Remembers which tables were found equal, so that a switch need not compare them again. Replication keeps such a table
@@ -173,16 +173,23 @@ const MAX_PAUSE_PAGES = 8_192;
 
 /**
  * What is left to compare in the pause: rows that never stood still, and tables that were just truncated or rewritten.
- * @throws PgcmError `refused` if that would take long
+ * @param isLastChance accepts any number of small tables, which only --max-pause then limits
+ * @throws StaleComparison if that would take long
  */
-export async function unprovenRows(flow: Flow): Promise<readonly Unproven[]> {
-  return (await proofsOf(flow)).flatMap(({ table, restless }) => {
-    if (restless !== undefined) return restless.length === 0 ? [] : { table, keys: restless };
-    if (table.pages <= MAX_PAUSE_PAGES) return wholeOf(table);
-    throw new PgcmError(
-      'refused',
-      `database ${flow.database}: ${table.name} has been altered or rewritten since its comparison. Repeat the command`,
+export async function unprovenRows(flow: Flow, isLastChance = true): Promise<readonly Unproven[]> {
+  const proofs = await proofsOf(flow);
+  const costly = proofs
+    .filter(
+      ({ table, restless }) => restless === undefined && (!isLastChance || table.pages > MAX_PAUSE_PAGES),
+    )
+    .map(({ table }) => table);
+  if (costly.reduce((sum, { pages }) => sum + pages, 0) > MAX_PAUSE_PAGES)
+    throw new StaleComparison(
+      `database ${flow.database}: the comparison of ${some(costly.map(({ name }) => name))} is out of date after an ALTER, a rewrite, or GRANTs on several schemas`,
     );
+  return proofs.flatMap(({ table, restless }) => {
+    if (restless === undefined) return wholeOf(table);
+    return restless.length === 0 ? [] : { table, keys: restless };
   });
 }
 

@@ -160,6 +160,13 @@ describe('a clone and a second site', () => {
   });
 
   it('the old site returns, says what has happened, and leaves the backups and the rules alone', async () => {
+    // The new primary completes its record after its first rehearsal.
+    const config = '/var/lib/pgcm/pgbackrest.conf';
+    const read = `PGBACKREST_CIPHER_PASS=$(sed -n 's/^repo1-cipher-pass=//p' ${config}) pgbackrest --config=${config} repo-get pgcm-site.json`;
+    await eventually(async () => (await run('far1', read)).includes('missingFiles'), {
+      limit: 120_000,
+      every: 1_000,
+    });
     const stored = () => run('far1', `ls ${REPOSITORY}/backup/pgcm; md5sum ${REPOSITORY}/pgcm-site.json`);
     const before = await stored();
     const old = databaseHosts.slice(1);

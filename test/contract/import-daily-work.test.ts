@@ -71,10 +71,11 @@ describe("an application's daily work during an import", () => {
   const setPages = (pages: number): Promise<unknown> =>
     pair.ask('source', `UPDATE pg_class SET relpages = ${pages} WHERE relname = 't'`);
 
-  it('gives up after three pauses if GRANTs keep voiding the proof of a large table', async () => {
+  it('gives up after three pauses if a large table keeps being altered', async () => {
     pair.psql(`COMMENT ON TABLE jobs IS 'new'`);
     await setPages(10_000);
-    assert.match(await disturbed('switch', Infinity, grant), /^3 undone.*a\.t.*GRANT/);
+    const alter = (): void => pair.psql('ALTER TABLE a.t RENAME TO u; ALTER TABLE a.u RENAME TO t');
+    assert.match(await disturbed('switch', Infinity, alter), /^3 undone.*a\.t.*ALTER/);
     pair.psql('INSERT INTO a.t VALUES (1)');
   });
 
@@ -106,5 +107,11 @@ describe("an application's daily work during an import", () => {
       'CREATE OR REPLACE AGGREGATE total(int) (sfunc = int4pl, stype = int, sspace = 8, parallel = safe)',
     );
     assert.match(await pair.run('back'), /^done/);
+  });
+
+  it('switches with a warning if a job keeps granting on the schemas of large tables', async () => {
+    assert.match(await pair.run('copy'), /^done/);
+    await setPages(10_000);
+    assert.match(await disturbed('switch', Infinity, grant), /^3 done[^]*Warning: .*a\.t.* keep changing/);
   });
 });

@@ -38,7 +38,7 @@ interface SwitchAttempt {
   /** Where the clients shall go. */
   readonly side: ImportSide;
   readonly isOneWay: boolean;
-  readonly isLast: boolean;
+  readonly lastChance: Parameters<typeof unprovenRows>[1];
 }
 
 /** Each attempt may pause the clients. */
@@ -72,15 +72,18 @@ export async function switchTo(
       `pgcm has found no difference in the rows, and would send the clients to ${task[side].title}`,
     ];
 
+  const warnings = new Set<string>();
+  const warn = (text: string): void => void warnings.add(`Warning: ${text}`);
   for (let count = 1; ; count += 1) {
-    const isLast = count === MOST_ATTEMPTS;
+    const lastChance = count === MOST_ATTEMPTS ? { warn } : undefined;
     await store.change({ isSettled: false }, signal);
     if (count > 1) {
       for (const flow of flows) await readiness.requireNothingNew(flow);
       await compare();
     }
-    const result = await trySwitch({ task, readiness, side, isOneWay, isLast }, state);
-    if (result instanceof StaleComparison && isLast) throw result;
+    const result = await trySwitch({ task, readiness, side, isOneWay, lastChance }, state);
+    if (result instanceof StaleComparison && lastChance !== undefined) throw result;
+    await say(...warnings);
     for (const server of [task.source, task.cluster]) server.disconnect();
     await settle(task, store, signal);
     if (result instanceof StaleComparison) {
@@ -192,14 +195,14 @@ async function clusterAddress({ cluster, addresses }: ImportTask): Promise<(dbna
 
 /** Does the work of the pause once, so that little is left and the caches are filled. */
 async function warmUp(
-  { task, readiness, isLast }: SwitchAttempt,
+  { task, readiness, lastChance }: SwitchAttempt,
   flow: Flow,
 ): Promise<Omit<Prepared, 'database'>> {
   const { operation, signal } = task;
   await readiness.handOverUnreplicated(flow);
   const stamp = await catalogStamp(flow);
   await readiness.requireNothingNew(flow);
-  const unproven = await unprovenRows(flow, isLast);
+  const unproven = await unprovenRows(flow, lastChance);
   const lag = await catchUp(flow, signal);
   if (lag > operation.maxPause)
     throw new PgcmError(
@@ -245,7 +248,7 @@ async function whilePaused(
 }
 
 async function handOver(
-  { readiness, isLast }: SwitchAttempt,
+  { readiness, lastChance }: SwitchAttempt,
   { flow, database, stamp, unproven }: Prepared,
   signal: AbortSignal,
 ): Promise<void> {
@@ -255,7 +258,7 @@ async function handOver(
   const hasChanged = (await catalogStamp(flow)) !== stamp;
   if (hasChanged) await readiness.requireSameCatalogs(flow);
   await drain(flow, signal, position);
-  await proveRest(flow, hasChanged ? await unprovenRows(flow, isLast) : unproven);
+  await proveRest(flow, hasChanged ? await unprovenRows(flow, lastChance) : unproven);
   await readiness.handOverUnreplicated(flow);
   // The subscription has not waited for the disks. This session has seen its commits, so no crash has lost them since.
   await recordTurn(flow);

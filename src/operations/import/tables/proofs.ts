@@ -52,6 +52,8 @@ interface TableProof {
   readonly stamp: string;
   /** Undefined if the table has no proof with this stamp. Otherwise the keys that the proof does not cover. */
   readonly restless: readonly string[] | undefined;
+  /** The same, provided that no schemas have swapped their names. */
+  readonly unlessSwapped: readonly string[] | undefined;
 }
 
 async function proofsOf(flow: Flow): Promise<readonly TableProof[]> {
@@ -77,6 +79,7 @@ async function proofsOf(flow: Flow): Promise<readonly TableProof[]> {
       table,
       stamp,
       restless: found && !mayHaveSwapped(found.proof, stamp) ? found.restless : undefined,
+      unlessSwapped: found?.restless,
     };
   });
 }
@@ -171,21 +174,36 @@ export async function record(flow: Flow, name: string, change: string): Promise<
 /** Clients would wait for seconds while a larger table is compared. */
 const MAX_PAUSE_PAGES = 8_192;
 
+const takeLong = (proofs: readonly TableProof[]): boolean =>
+  proofs.reduce((sum, { table }) => sum + table.pages, 0) > MAX_PAUSE_PAGES;
+
+const namesOf = (proofs: readonly TableProof[]): string => some(proofs.map(({ table }) => table.name));
+
 /**
  * What is left to compare in the pause: rows that never stood still, and tables that were just truncated or rewritten.
- * @param isLastChance accepts any number of small tables, which only --max-pause then limits
+ * @param lastChance given in the last attempt. It accepts any number of small tables, which only --max-pause then limits.
+ * And schemas that keep changing, while each comparison finds their tables equal, are taken to get only GRANTs.
  * @throws StaleComparison if that would take long
  */
-export async function unprovenRows(flow: Flow, isLastChance = true): Promise<readonly Unproven[]> {
-  const proofs = await proofsOf(flow);
-  const costly = proofs
-    .filter(
-      ({ table, restless }) => restless === undefined && (!isLastChance || table.pages > MAX_PAUSE_PAGES),
-    )
-    .map(({ table }) => table);
-  if (costly.reduce((sum, { pages }) => sum + pages, 0) > MAX_PAUSE_PAGES)
+export async function unprovenRows(
+  flow: Flow,
+  lastChance?: { readonly warn: (text: string) => void },
+): Promise<readonly Unproven[]> {
+  let proofs = await proofsOf(flow);
+  const granted = proofs.filter(({ restless, unlessSwapped }) => restless !== unlessSwapped);
+  if (lastChance !== undefined && takeLong(granted)) {
+    lastChance.warn(
+      `database ${flow.database}: the schemas of ${namesOf(granted)} keep changing, and pgcm takes that for GRANTs. ` +
+        'If they have swapped their names since the last comparison, rows may be in the wrong table',
+    );
+    proofs = proofs.map((proof) => ({ ...proof, restless: proof.unlessSwapped }));
+  }
+  const costly = proofs.filter(
+    (proof) => proof.restless === undefined && (lastChance === undefined || takeLong([proof])),
+  );
+  if (takeLong(costly))
     throw new StaleComparison(
-      `database ${flow.database}: the comparison of ${some(costly.map(({ name }) => name))} is out of date after an ALTER, a rewrite, or GRANTs on several schemas`,
+      `database ${flow.database}: the comparison of ${namesOf(costly)} is out of date after an ALTER, a rewrite, or GRANTs on several schemas`,
     );
   return proofs.flatMap(({ table, restless }) => {
     if (restless === undefined) return wholeOf(table);

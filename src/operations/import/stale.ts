@@ -1,4 +1,5 @@
 import { PgcmError } from '../../domain/errors.js';
+import { withLinkedSignal } from '../../util/time/deadline.js';
 
 /** Something has changed since its comparison. The two sides may still be equal, but a pause has no time to find out. */
 export class StaleComparison extends PgcmError {
@@ -10,13 +11,25 @@ export class StaleComparison extends PgcmError {
   }
 }
 
-function ifStale(error: unknown): StaleComparison {
-  if (error instanceof StaleComparison) return error;
-  throw error;
-}
-
-/** Like Promise.all. A stale comparison waits for the other work, so that none of it runs into the next attempt. */
-export async function allOrStale<T>(work: readonly Promise<T>[]): Promise<readonly T[] | StaleComparison> {
-  await Promise.all(work.map((one) => one.catch(ifStale)));
-  return Promise.all(work).catch(ifStale);
+/**
+ * Like Promise.all, but an error aborts the other work. A stale comparison also waits for its end, so that none of it
+ * runs into the next attempt.
+ */
+export function allOrStale<T, R>(
+  items: readonly T[],
+  signal: AbortSignal,
+  work: (item: T, signal: AbortSignal) => Promise<R>,
+): Promise<readonly R[] | StaleComparison> {
+  const failed = new AbortController();
+  return withLinkedSignal(signal, failed.signal, async (on) => {
+    const running = items.map((item) => work(item, on));
+    try {
+      return await Promise.all(running);
+    } catch (error) {
+      failed.abort(error);
+      if (!(error instanceof StaleComparison)) throw error;
+      await Promise.allSettled(running);
+      return error;
+    }
+  });
 }

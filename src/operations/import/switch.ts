@@ -73,7 +73,11 @@ export async function switchTo(
     ];
 
   const warnings = new Set<string>();
-  const warn = (text: string): void => void warnings.add(`Warning: ${text}`);
+  const warn = async (text: string): Promise<void> => {
+    if (warnings.has(text)) return;
+    warnings.add(text);
+    await say(`Warning: ${text}`);
+  };
   for (let count = 1; ; count += 1) {
     const lastChance = count === MOST_ATTEMPTS ? { warn } : undefined;
     await store.change({ isSettled: false }, signal);
@@ -83,7 +87,6 @@ export async function switchTo(
     }
     const result = await trySwitch({ task, readiness, side, isOneWay, lastChance }, state);
     if (result instanceof StaleComparison && lastChance !== undefined) throw result;
-    await say(...warnings);
     for (const server of [task.source, task.cluster]) server.disconnect();
     await settle(task, store, signal);
     if (result instanceof StaleComparison) {
@@ -113,7 +116,7 @@ async function trySwitch(
   for (const flow of flows) await readiness.requireNothingNew(flow);
   for (const flow of flows) await readiness.requireEqualRows(flow);
   for (const flow of flows) await unwatchWrites(flow);
-  const warm = await allOrStale(flows.map((flow) => warmUp(attempt, flow)));
+  const warm = await allOrStale(flows, task.signal, (flow) => warmUp(attempt, flow));
   if (warm instanceof StaleComparison) return warm;
   const databases = await admitted(task, state);
   await task.store.change({ databases }, task.signal);
@@ -232,7 +235,7 @@ async function whilePaused(
     isDerived: true,
   };
   const handed = await runWithDeadline('handing over the last changes', left, signal, (on) =>
-    allOrStale(prepared.map((one) => handOver(attempt, one, manyListeners(on)))),
+    allOrStale(prepared, on, (one, ended) => handOver(attempt, one, manyListeners(ended))),
   );
   const isStale = handed instanceof StaleComparison;
   const side = isStale ? former : attempt.side;
@@ -258,6 +261,7 @@ async function handOver(
   const hasChanged = (await catalogStamp(flow)) !== stamp;
   if (hasChanged) await readiness.requireSameCatalogs(flow);
   await drain(flow, signal, position);
+  signal.throwIfAborted();
   await proveRest(flow, hasChanged ? await unprovenRows(flow, lastChance) : unproven);
   await readiness.handOverUnreplicated(flow);
   // The subscription has not waited for the disks. This session has seen its commits, so no crash has lost them since.

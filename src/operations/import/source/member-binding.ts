@@ -28,7 +28,9 @@ export async function primaryAccess(
   const access = await store.access(state.access, signal);
   if (state.source.binding === undefined) return withoutBinding(access);
   let isBound = recorded(state, member);
-  if (isBound === undefined && access.source.binding !== undefined) {
+  // Clients wait for the cluster to open, which needs no source.
+  const isUrgent = state.side === 'cluster' && state.pausedFor !== '';
+  if (isBound === undefined && !isUrgent && access.source.binding !== undefined) {
     const found = await runWithDeadline('pgcm import', Infinity, signal, () => trial(access, state));
     // The watch and an operation run side by side.
     const now = await store.read(signal);

@@ -181,30 +181,30 @@ const namesOf = (proofs: readonly TableProof[]): string => some(proofs.map(({ ta
 
 /**
  * What is left to compare in the pause: rows that never stood still, and tables that were just truncated or rewritten.
- * @param lastChance given in the last attempt. It accepts any number of small tables, which only --max-pause then limits.
- * And schemas that keep changing, while each comparison finds their tables equal, are taken to get only GRANTs.
+ * @param lastChance given in the last attempt. Schemas that keep changing, while each comparison finds their tables
+ * equal, are then taken to get only GRANTs.
  * @throws StaleComparison if that would take long
  */
 export async function unprovenRows(
   flow: Flow,
-  lastChance?: { readonly warn: (text: string) => void },
+  lastChance?: { readonly warn: (text: string) => Promise<void> },
 ): Promise<readonly Unproven[]> {
+  const stale = (due: readonly TableProof[], cause: string): StaleComparison =>
+    new StaleComparison(
+      `database ${flow.database}: the comparison of ${namesOf(due)} is out of date after ${cause}`,
+    );
   let proofs = await proofsOf(flow);
   const granted = proofs.filter(({ restless, unlessSwapped }) => restless !== unlessSwapped);
-  if (lastChance !== undefined && takeLong(granted)) {
-    lastChance.warn(
+  if (takeLong(granted)) {
+    if (lastChance === undefined) throw stale(granted, 'changes to several schemas');
+    await lastChance.warn(
       `database ${flow.database}: the schemas of ${namesOf(granted)} keep changing, and pgcm takes that for GRANTs. ` +
         'If they have swapped their names since the last comparison, rows may be in the wrong table',
     );
     proofs = proofs.map((proof) => ({ ...proof, restless: proof.unlessSwapped }));
   }
-  const costly = proofs.filter(
-    (proof) => proof.restless === undefined && (lastChance === undefined || takeLong([proof])),
-  );
-  if (takeLong(costly))
-    throw new StaleComparison(
-      `database ${flow.database}: the comparison of ${namesOf(costly)} is out of date after an ALTER, a rewrite, or GRANTs on several schemas`,
-    );
+  const large = proofs.filter((proof) => proof.restless === undefined && takeLong([proof]));
+  if (large.length > 0) throw stale(large, 'an ALTER or a rewrite');
   return proofs.flatMap(({ table, restless }) => {
     if (restless === undefined) return wholeOf(table);
     return restless.length === 0 ? [] : { table, keys: restless };

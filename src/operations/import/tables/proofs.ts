@@ -199,7 +199,7 @@ export async function unprovenRows(
     if (lastChance === undefined) throw stale(granted, 'changes to several schemas');
     await lastChance.warn(
       `database ${flow.database}: the schemas of ${namesOf(granted)} keep changing, and pgcm takes that for GRANTs. ` +
-        'If they have swapped their names since the last comparison, rows may be in the wrong table',
+        'If they have swapped their names since the last comparison, rows may be in the wrong table. In that case, compare them with the other side before you remove it',
     );
     proofs = proofs.map((proof) => ({ ...proof, restless: proof.unlessSwapped }));
   }

@@ -160,13 +160,12 @@ describe('a clone and a second site', () => {
   });
 
   it('the old site returns, says what has happened, and leaves the backups and the rules alone', async () => {
-    // The new primary completes its record after its first rehearsal.
+    // The new primary completes its record after its first rehearsal, and up to a minute after init has set a password.
     const config = '/var/lib/pgcm/pgbackrest.conf';
     const read = `PGBACKREST_CIPHER_PASS=$(sed -n 's/^repo1-cipher-pass=//p' ${config}) pgbackrest --config=${config} repo-get pgcm-site.json`;
-    await eventually(async () => (await run('far1', read)).includes('missingFiles'), {
-      limit: 120_000,
-      every: 1_000,
-    });
+    const hash = await asPostgres('far1', `SELECT rolpassword FROM pg_authid WHERE rolname = 'pgcm_proxy'`);
+    const isComplete = (text: string): boolean => text.includes('missingFiles') && text.includes(hash);
+    await eventually(async () => isComplete(await run('far1', read)), { limit: 120_000, every: 1_000 });
     const stored = () => run('far1', `ls ${REPOSITORY}/backup/pgcm; md5sum ${REPOSITORY}/pgcm-site.json`);
     const before = await stored();
     const old = databaseHosts.slice(1);

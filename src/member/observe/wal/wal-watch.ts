@@ -73,10 +73,11 @@ export class WalWatch {
     const entry = { replay, couldServe, mayOffer, missesPrimary };
     const { awaited, donor, ...figures } = this.contest.look(record, entry, signal);
 
-    const mayLackWal = isEligible && !this.proof.isProven && awaited !== undefined;
+    const isUnproven = !this.proof.isProven;
+    const mayLackWal = isEligible && isUnproven && awaited !== undefined;
     const isPromotable = isEligible && !mayLackWal;
     const isUp = local.state === 'standby' || local.recovery === 'waits';
-    const isInDoubt = isUp && !this.proof.isProven && !isPromotable;
+    const isInDoubt = isUp && isUnproven && !isPromotable;
     const keptCommits = describeKept(kept);
     return {
       isPromotable,

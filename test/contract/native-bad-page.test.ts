@@ -20,6 +20,8 @@ describe('the advice for a bad page on the primary', () => {
   before(async () => {
     site = await BackedUp.start();
     await site.sql('CREATE TABLE t AS SELECT generate_series(1, 1000) AS n');
+    // Otherwise autovacuum sets hint bits at some time, and a checkpoint writes the good page over the bad one.
+    await site.sql('VACUUM (FREEZE, ANALYZE) t');
     mkdirSync(site.repository);
     await site.pgcm(0, 'backup', 'setup', site.repository, '--verify-every', '0');
     await site.until('there is a backup', ({ backups }) => backups.length > 0);

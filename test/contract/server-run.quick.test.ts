@@ -13,6 +13,7 @@ import {
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { hasCode, type PgcmError } from '../../src/domain/errors.js';
 import { PostgresServer } from '../../src/adapters/postgres/server.js';
 import { findProcesses, DATA_DIRECTORY_VARIABLE } from '../../src/adapters/postgres/process/processes.js';
@@ -220,28 +221,39 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.match((await failure()).message, /chmod 0700/);
   });
 
-  it('when pgcm restarts an old primary, it archives pending WAL, and removes a leftover .history file', async () => {
-    const archive = join(member.folder, 'archive');
-    member.configure(`archive_mode = on\narchive_command = 'test -e ${archive} && cp %p ${archive}/%f'`);
-    await server.start(undefined, never);
-    await server.promote(2, never);
-    await member.removeBarrier();
-    const file = String(await member.ask('SELECT pg_walfile_name(pg_current_wal_lsn())'));
-    await member.ask('SELECT pg_switch_wal()');
-    await server.stop('immediate', never);
-    const history = join(member.options.dataDirectory, 'pg_wal', '00000003.history');
-    writeFileSync(history, '# a placeholder\n');
-    await server.start(undefined, never);
-    mkdirSync(archive);
-    const stop = new AbortController();
-    const managedSystem = (await WalSpool.of(member.options))?.systemIdentifier;
-    const roles = { isPrimary: true, isEntitled: true, isClaiming: false, hasOtherPrimary: false };
-    const keeper = server.archive.run(() => ({ timeline: 2, managedSystem, ...roles }), stop.signal);
-    await eventually(() => existsSync(join(archive, file))).finally(() => stop.abort());
-    await keeper;
-    assert.ok(!existsSync(history));
-    assert.deepEqual(members.log.lines, []);
-  });
+  for (const isSlow of [false, true])
+    it(`when pgcm restarts an old primary${isSlow ? ' on a slow disk' : ''}, it archives pending WAL, and removes a leftover .history file`, async (t) => {
+      const archive = join(member.folder, 'archive');
+      member.configure(`archive_mode = on\narchive_command = 'test -e ${archive} && cp %p ${archive}/%f'`);
+      await server.start(undefined, never);
+      await server.promote(2, never);
+      await member.removeBarrier();
+      const file = String(await member.ask('SELECT pg_walfile_name(pg_current_wal_lsn())'));
+      await member.ask('SELECT pg_switch_wal()');
+      await server.stop('immediate', never);
+      const history = join(member.options.dataDirectory, 'pg_wal', '00000003.history');
+      writeFileSync(history, '# a placeholder\n');
+      // The first file then takes all the time that a start has for the spool.
+      if (isSlow)
+        t.mock.method(
+          WalSpool.prototype,
+          'addText',
+          function (this: WalSpool, name: string, text: string) {
+            return delay(600).then(() => this.addText(name, text));
+          },
+          { times: 1 },
+        );
+      await server.start(undefined, never);
+      mkdirSync(archive);
+      const stop = new AbortController();
+      const managedSystem = (await WalSpool.of(member.options))?.systemIdentifier;
+      const roles = { isPrimary: true, isEntitled: true, isClaiming: false, hasOtherPrimary: false };
+      const keeper = server.archive.run(() => ({ timeline: 2, managedSystem, ...roles }), stop.signal);
+      await eventually(() => existsSync(join(archive, file))).finally(() => stop.abort());
+      await keeper;
+      assert.ok(!existsSync(history));
+      assert.deepEqual(members.log.lines, []);
+    });
 
   it('a fast shutdown of the primary does not wait for a frozen standby', async () => {
     await server.start(undefined, never);

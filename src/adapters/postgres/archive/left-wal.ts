@@ -61,7 +61,9 @@ export async function prepareArchive(
     });
     const isLeft = (await new ArchiveStatus(options.dataDirectory).names('ready')).length > 0;
     if (isLeft) pauses.pause('wal_keep_size');
-    else pauses.resume('wal_keep_size', ...ARCHIVING);
+    else pauses.resume('wal_keep_size');
+    // With `on`, only the spool uses the command until the next promotion, which pauses it again.
+    if (!isLeft || mode === 'on') pauses.resume(...ARCHIVING);
   }
   await pauses.write();
 }

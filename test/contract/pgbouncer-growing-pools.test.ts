@@ -5,6 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Client } from 'pg';
 import type { ConsoleOptions } from '../../src/adapters/pgbouncer/console-connection.js';
 import { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
+import { LoginGate } from '../../src/adapters/pgbouncer/pausing/login-gate.js';
 import { describeError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import type { PauseScope } from '../../src/domain/routing/bouncer.js';
@@ -243,6 +244,45 @@ for (const version of ['new', 'old'] as const) {
       await waiting;
       await eventually(isGateGone);
     });
+
+    for (const moment of ['the rule', 'the RESUME'] as const)
+      it(`a transaction that ends just before ${moment} is not delayed, but its client's next statement is`, async (context) => {
+        await start(0);
+        const [writer, second] = [await connect(), await connect()];
+        await writer.query('BEGIN');
+        postgres.signal('SIGSTOP');
+        const waiting = second.query('SELECT 1');
+        await eventually(async () =>
+          (await server.console('SHOW SERVERS')).some(({ state }) => state === 'new'),
+        );
+        await bouncer.hold('all', never);
+        let took = NaN;
+        const commit = async (): Promise<void> => {
+          const began = performance.now();
+          await writer.query('COMMIT');
+          took = performance.now() - began;
+          await eventually(async () => (await bouncer.pools(never)).every(({ servers }) => servers === 0));
+        };
+        function closeLate(this: PacketGate, ...rule: Parameters<PacketGate['close']>) {
+          return commit().then(() => this.close(...rule));
+        }
+        function resumeLate(this: LoginGate, ...[scope, resume, signal]: Parameters<LoginGate['around']>) {
+          return Promise.resolve().then(() => this.around(scope, () => commit().then(resume), signal));
+        }
+        if (moment === 'the rule')
+          context.mock.method(PacketGate.prototype, 'close', closeLate, { times: 1 });
+        else context.mock.method(LoginGate.prototype, 'around', resumeLate, { times: 1 });
+
+        await bouncer.resume(never);
+        await Promise.all([
+          waiting,
+          writer.query('SELECT 1'),
+          delay(500).then(() => postgres.signal('SIGCONT')),
+        ]);
+        // A delayed COMMIT would have had to wait for the time limit of the rule.
+        assert.ok(took < 2_000);
+        await eventually(isGateGone);
+      });
 
     it('PgBouncer alone refuses the next statement, whatever its console is told', async () => {
       await start(0, { delaysPackets: false });

@@ -16,6 +16,12 @@ export interface TcpPeer {
   readonly port: number;
 }
 
+/** Clients that pass only until this host closes one of the connections that it has opened from these ports. */
+export interface ConditionalPeers {
+  readonly peers: readonly TcpPeer[];
+  readonly whileOpen: readonly number[];
+}
+
 /**
  * Delays what clients send to a TCP port of this host. The kernel drops their packets, and TCP sends them again after
  * about 0.2, 0.6, 1.4 and 3 s. The rules have a table of their own in nftables, so they cannot admit a packet that the
@@ -44,13 +50,15 @@ export class PacketGate {
   }
 
   /**
-   * Delays all clients but `spared`. The kernel opens the gate after `limit`, also if this process dies.
+   * Delays all clients but `spared` and `conditional`. The kernel opens the gate after `limit`, also if this process dies.
    * @throws PgcmError `unsupported`
    */
-  close(spared: readonly TcpPeer[], limit: Milliseconds): Promise<void> {
+  close(spared: readonly TcpPeer[], limit: Milliseconds, conditional?: ConditionalPeers): Promise<void> {
     const nft = this.#nft ?? startNft();
     this.#nft = undefined;
-    return nft(`${this.#closedTable(spared, limit)}\n`);
+    return nft(
+      `${this.#closedTable(spared, limit)}\n${conditional === undefined ? '' : this.#conditionalRules(conditional)}`,
+    );
   }
 
   /** Lets these clients through a closed gate too. @throws PgcmError `unsupported` */
@@ -102,6 +110,21 @@ export class PacketGate {
         ${DROP}
       }
     }`;
+  }
+
+  /** The kernel ends these exceptions as it sends the FIN. This process would learn of that too late. */
+  #conditionalRules({ peers, whileOpen }: ConditionalPeers): string {
+    const exceptions = matchesFor(peers).map(
+      (match) => `insert rule ${this.#table} input ${match} meta l4proto != @ended accept\n`,
+    );
+    return `table ${this.#table} {
+      set ended { type inet_proto; flags dynamic; size 1; }
+      chain output {
+        type filter hook output priority 0;
+        tcp sport { ${[...new Set(whileOpen)].join()} } tcp flags & (fin | rst) != 0 add @ended { meta l4proto }
+      }
+    }
+    ${exceptions.join('')}`;
   }
 }
 

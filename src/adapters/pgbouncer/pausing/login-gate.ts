@@ -1,3 +1,4 @@
+import { isIP } from 'node:net';
 import { describeError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
@@ -42,6 +43,14 @@ interface DelayedClient extends TcpPeer {
   /** The `ptr` of the server that it had at the end of the pause. */
   readonly link: unknown;
 }
+
+/** For the `ptr` of each server that has a client, the port at PgBouncer's end of its TCP connection. */
+const portsInUse = (servers: readonly ConsoleRow[]): ReadonlyMap<unknown, number> =>
+  new Map(
+    servers
+      .filter(({ state, addr }) => state === 'active' && isIP(String(addr)) !== 0)
+      .map(({ ptr, local_port: port }) => [ptr, Number(port)]),
+  );
 
 /** The pools that have yet to log in, each with the clients that PgBouncer could refuse until then. */
 type PendingPools = Map<string, DelayedClient[]>;
@@ -213,10 +222,37 @@ export class LoginGate {
       if (delayed === undefined || isSafe) spared.push(peer);
       else delayed.push({ ...peer, link: client['link'] });
     }
-    await (this.#closing = this.#gate.close(spared, LONGEST_DELAY));
-    // With this answer, PgBouncer has also read the statements that passed just before.
-    await this.#console.ask('SHOW VERSION', signal);
+    const linked = [...pools.values()].flat().filter(({ link }) => Boolean(link));
+    if (linked.length === 0 || !(await this.#closeAroundTransactions(spared, linked, signal))) {
+      await (this.#closing = this.#gate.close(spared, LONGEST_DELAY));
+      // With this answer, PgBouncer has also read the statements that passed just before.
+      await this.#console.ask('SHOW VERSION', signal);
+    }
     this.#problems.settle('gate');
+  }
+
+  /**
+   * Closes the gate, but lets open transactions go on for as long as PgBouncer keeps their servers.
+   * @returns false if that has not worked, as when a server was closed before the rule could see it
+   */
+  async #closeAroundTransactions(
+    spared: readonly TcpPeer[],
+    linked: readonly DelayedClient[],
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const before = portsInUse(await this.#console.ask('SHOW SERVERS', signal));
+    const peers = linked.filter(({ link }) => before.has(link));
+    if (peers.length === 0) return false;
+    const whileOpen = peers.flatMap(({ link }) => before.get(link) ?? []);
+    try {
+      await (this.#closing = this.#gate.close(spared, LONGEST_DELAY, { peers, whileOpen }));
+    } catch {
+      // This kernel may still take the plain rule.
+      signal.throwIfAborted();
+      return false;
+    }
+    const after = portsInUse(await this.#console.ask('SHOW SERVERS', signal));
+    return peers.every(({ link }) => after.get(link) === before.get(link));
   }
 
   /** Each client with the user of its pool. A database entry with `user=` has one pool for all who log in. */

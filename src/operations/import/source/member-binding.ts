@@ -53,13 +53,13 @@ function recorded(
   return unboundMembers.includes(member) ? false : undefined;
 }
 
-/** @returns whether channel binding works, or undefined if all logins fail for other reasons */
+/** @returns whether channel binding works, or undefined if a login times out, or all fail for other reasons */
 async function trial({ source, password }: ImportAccess, state: ImportState): Promise<boolean | undefined> {
   let works: true | undefined;
   for (const database of state.databases) {
     const error = await loginError(source, password, sourceNameOf(database));
     if (error instanceof UnboundLogin) return false;
-    if (hasCode(error, 'timed-out')) break;
+    if (hasCode(error, 'timed-out')) return undefined;
     if (error === undefined) works = true;
   }
   return works;

@@ -8,6 +8,7 @@ import { becomeServerUser } from './server-process.js';
 becomeServerUser();
 
 const SCHEMA = `CREATE SCHEMA a; CREATE SCHEMA b; CREATE TABLE a.t (id int PRIMARY KEY); CREATE TABLE b.t (id int PRIMARY KEY);
+  CREATE SCHEMA d; CREATE SCHEMA e; CREATE TABLE d.t (id int PRIMARY KEY); CREATE TABLE e.t (id int PRIMARY KEY);
   CREATE TABLE jobs (id serial PRIMARY KEY, n int); CREATE DOMAIN amount AS int; CREATE MATERIALIZED VIEW ids AS SELECT id FROM jobs`;
 
 const DAILY_WORK = `TRUNCATE jobs; ANALYZE jobs; REFRESH MATERIALIZED VIEW ids; CREATE TEMP TABLE scratch (id serial);
@@ -109,9 +110,18 @@ describe("an application's daily work during an import", () => {
     assert.match(await pair.run('back'), /^done/);
   });
 
-  it('switches with a warning if a job keeps granting on the schemas of large tables', async () => {
+  it('finds a swap in the last attempt too, if the others have failed for another cause', async () => {
     assert.match(await pair.run('copy'), /^done/);
     await setPages(10_000);
-    assert.match(await disturbed('switch', Infinity, grant), /^3 done[^]*Warning: .*a\.t.* keep changing/);
+    const alter = 'ALTER TABLE a.t RENAME TO u; ALTER TABLE a.u RENAME TO t';
+    const work = [alter, alter, `${SWAP}; ${SWAP}`];
+    const said = await disturbed('switch', 3, () => pair.psql(work.shift() ?? ''));
+    assert.match(said, /^3 undone.*changes to several schemas/);
+  });
+
+  it('switches in one pause, with a warning, if a job keeps granting on the schemas of large tables', async () => {
+    grant();
+    const goOn = (): void => pair.psql('GRANT USAGE ON SCHEMA a, b, d, e TO PUBLIC');
+    assert.match(await disturbed('switch', Infinity, goOn), /^1 done[^]*Warning: .*a\.t.* keep changing/);
   });
 });

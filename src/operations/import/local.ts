@@ -40,6 +40,10 @@ const SETTLE_PATIENCE: Milliseconds = 20_000;
 
 const MAX_STEPS = 150;
 
+/** Warnings have room of their own, so that a long list of differences does not hide them. */
+const fitsRecord = (step: string, at: number): boolean =>
+  at < (step.startsWith('Warning:') ? 2 : 1) * MAX_STEPS;
+
 const TARGETS: { readonly [Action in ImportAction]?: ImportSide } = { switch: 'cluster', back: 'source' };
 
 /** This member's part in `pgcm import`. Each action can be repeated after a crash, also by another member. */
@@ -262,7 +266,7 @@ export class LocalImport {
       say: (...lines) =>
         this.#store.tell(
           id,
-          ({ steps }) => ({ steps: [...steps, ...lines.map(oneLine)].slice(0, MAX_STEPS), waitsFor: '' }),
+          ({ steps }) => ({ steps: [...steps, ...lines.map(oneLine)].filter(fitsRecord), waitsFor: '' }),
           signal,
         ),
       progress: async (what, share) => {

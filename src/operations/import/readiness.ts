@@ -15,12 +15,14 @@ import { adoptSettings } from './schema/adopt-settings.js';
 import { schemaStamp } from './schema/stamps.js';
 import { StaleComparison } from './stale.js';
 import { catchUp, copySequences, isSubscribed, hasSlot } from './stream.js';
+import { SwapDoubts } from './tables/swap-doubts.js';
 import { proveTables } from './tables/proofs.js';
 import { copyExtensionRows, changedExtensionRows } from './tables/extension-rows.js';
 import { disputedSettings, hiddenSettings } from './schema/setting-doubts.js';
 
 /** What must hold before the clients go to the other side. Each method throws PgcmError `refused` if it does not. */
 export class Readiness {
+  readonly doubts: SwapDoubts;
   readonly #task: ImportTask;
   readonly #databases: readonly string[];
   /** The differences that were named when the command began. The consent covers no later one. */
@@ -30,6 +32,7 @@ export class Readiness {
   #rehearsing: Promise<unknown> = Promise.resolve();
 
   constructor(task: ImportTask, databases: readonly string[]) {
+    this.doubts = new SwapDoubts(task.say);
     this.#task = task;
     this.#databases = databases;
   }
@@ -75,7 +78,7 @@ export class Readiness {
       // After a migration, they never would.
       await requireSameSchema(flow);
       await catchUp(flow, task.signal);
-      return proveTables(task, flow);
+      return proveTables(task, flow, { doubts: this.doubts });
     };
     const [first, ...others] = await yielding(task, from, database, () => persisting(task, compare)).catch(
       async (error: unknown) => {

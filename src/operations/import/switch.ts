@@ -38,7 +38,6 @@ interface SwitchAttempt {
   /** Where the clients shall go. */
   readonly side: ImportSide;
   readonly isOneWay: boolean;
-  readonly lastChance: Parameters<typeof unprovenRows>[1];
 }
 
 /** Each attempt may pause the clients. */
@@ -72,21 +71,14 @@ export async function switchTo(
       `pgcm has found no difference in the rows, and would send the clients to ${task[side].title}`,
     ];
 
-  const warnings = new Set<string>();
-  const warn = async (text: string): Promise<void> => {
-    if (warnings.has(text)) return;
-    warnings.add(text);
-    await say(`Warning: ${text}`);
-  };
   for (let count = 1; ; count += 1) {
-    const lastChance = count === MOST_ATTEMPTS ? { warn } : undefined;
     await store.change({ isSettled: false }, signal);
     if (count > 1) {
       for (const flow of flows) await readiness.requireNothingNew(flow);
       await compare();
     }
-    const result = await trySwitch({ task, readiness, side, isOneWay, lastChance }, state);
-    if (result instanceof StaleComparison && lastChance !== undefined) throw result;
+    const result = await trySwitch({ task, readiness, side, isOneWay }, state);
+    if (result instanceof StaleComparison && count === MOST_ATTEMPTS) throw result;
     for (const server of [task.source, task.cluster]) server.disconnect();
     await settle(task, store, signal);
     if (result instanceof StaleComparison) {
@@ -197,15 +189,12 @@ async function clusterAddress({ cluster, addresses }: ImportTask): Promise<(dbna
 }
 
 /** Does the work of the pause once, so that little is left and the caches are filled. */
-async function warmUp(
-  { task, readiness, lastChance }: SwitchAttempt,
-  flow: Flow,
-): Promise<Omit<Prepared, 'database'>> {
+async function warmUp({ task, readiness }: SwitchAttempt, flow: Flow): Promise<Omit<Prepared, 'database'>> {
   const { operation, signal } = task;
   await readiness.handOverUnreplicated(flow);
   const stamp = await catalogStamp(flow);
   await readiness.requireNothingNew(flow);
-  const unproven = await unprovenRows(flow, lastChance);
+  const unproven = await unprovenRows(flow, readiness.doubts);
   const lag = await catchUp(flow, signal);
   if (lag > operation.maxPause)
     throw new PgcmError(
@@ -251,7 +240,7 @@ async function whilePaused(
 }
 
 async function handOver(
-  { readiness, lastChance }: SwitchAttempt,
+  { readiness }: SwitchAttempt,
   { flow, database, stamp, unproven }: Prepared,
   signal: AbortSignal,
 ): Promise<void> {
@@ -262,7 +251,7 @@ async function handOver(
   if (hasChanged) await readiness.requireSameCatalogs(flow);
   await drain(flow, signal, position);
   signal.throwIfAborted();
-  await proveRest(flow, hasChanged ? await unprovenRows(flow, lastChance) : unproven);
+  await proveRest(flow, hasChanged ? await unprovenRows(flow, readiness.doubts) : unproven);
   await readiness.handOverUnreplicated(flow);
   // The subscription has not waited for the disks. This session has seen its commits, so no crash has lost them since.
   await recordTurn(flow);

@@ -13,6 +13,7 @@ import {
 import { type Flow, onBoth, serversOf, OWN, restoring, literal, some } from '../servers.js';
 import type { ImportTask } from '../task.js';
 import { StaleComparison } from '../stale.js';
+import type { SwapDoubts } from './swap-doubts.js';
 
 /**
  * Remembers which tables were found equal, so that a switch need not compare them again. Replication keeps such a table
@@ -52,11 +53,11 @@ interface TableProof {
   readonly stamp: string;
   /** Undefined if the table has no proof with this stamp. Otherwise the keys that the proof does not cover. */
   readonly restless: readonly string[] | undefined;
-  /** The same, provided that no schemas have swapped their names. */
-  readonly unlessSwapped: readonly string[] | undefined;
+  /** Its proof is void only because schemas may have swapped their names. */
+  readonly isDoubtful: boolean;
 }
 
-async function proofsOf(flow: Flow): Promise<readonly TableProof[]> {
+async function proofsOf(flow: Flow, doubts: SwapDoubts | undefined): Promise<readonly TableProof[]> {
   const { database, from } = flow;
   const stamps = await onBoth(flow, async (server) => {
     const rows = await server.rows<{ name: string; stamp: string; schemas: string }>(
@@ -71,17 +72,20 @@ async function proofsOf(flow: Flow): Promise<readonly TableProof[]> {
     `SELECT proof, restless FROM ${OWN}.tables WHERE proof IS NOT NULL`,
   );
   const proofs = new Map(stored.map((row) => [withoutSchemas(row.proof), row]));
-  return (await comparedTables(flow)).map((table) => {
+  const all = (await comparedTables(flow)).map((table) => {
     const sides = stamps.map((side) => side.get(table.name));
     const stamp = sides.map((side) => side?.stamp).join() + (sides[0]?.schemas ?? '');
     const found = proofs.get(withoutSchemas(stamp));
-    return {
-      table,
-      stamp,
-      restless: found && !mayHaveSwapped(found.proof, stamp) ? found.restless : undefined,
-      unlessSwapped: found?.restless,
-    };
+    return { table, stamp, found, isDoubtful: found !== undefined && mayHaveSwapped(found.proof, stamp) };
   });
+  const doubtful = all.filter(({ isDoubtful }) => isDoubtful).map(({ table }) => table);
+  const waived = await doubts?.waive(flow, doubtful);
+  return all.map(({ table, stamp, found, isDoubtful }) =>
+    // With the stored stamp, the next command has the doubt again.
+    found !== undefined && waived?.has(table) === true
+      ? { table, stamp: found.proof, restless: found.restless, isDoubtful: false }
+      : { table, stamp, restless: isDoubtful ? undefined : found?.restless, isDoubtful },
+  );
 }
 
 const WATCHED = `(SELECT tgrelid FROM pg_trigger WHERE tgname = '${OWN}')`;
@@ -115,7 +119,7 @@ export async function unwatchWrites({ database, to }: Flow): Promise<void> {
 export async function proveTables(
   task: ImportTask,
   flow: Flow,
-  names?: readonly string[],
+  { names, doubts }: { readonly names?: readonly string[]; readonly doubts?: SwapDoubts },
 ): Promise<readonly RowsDiffer[]> {
   const { database, to } = flow;
   if (to.side === 'cluster')
@@ -124,13 +128,13 @@ export async function proveTables(
       `UPDATE ${OWN}.tables SET proof = NULL WHERE relid IN (SELECT oid FROM ${TABLES} c) AND relid NOT IN ${WATCHED}`,
     );
   await watchWrites(flow);
-  const due = (await proofsOf(flow)).filter(
+  const due = (await proofsOf(flow, doubts)).filter(
     ({ table, restless }) => restless?.length !== 0 && (names?.includes(table.name) ?? true),
   );
   const total = due.reduce((sum, { table }) => sum + table.pages, 0);
   const differences: RowsDiffer[] = [];
   let done = 0;
-  for (const { table, stamp, restless } of due) {
+  for (const { table, stamp, restless, isDoubtful } of due) {
     const before = done;
     const onProgress = (share: number): Promise<void> =>
       task.progress(`${database} is compared`, (before + share * table.pages) / total);
@@ -147,6 +151,7 @@ export async function proveTables(
         `proof = CASE WHEN proof IS NOT NULL THEN ${literal(stamp)} END, restless = ARRAY[${keys.map(literal).join()}]::text[],
          differs = false, timeline = DEFAULT`,
       );
+      if (isDoubtful) doubts?.refute(flow, table);
     } catch (error) {
       if (!(error instanceof RowsDiffer)) throw error;
       await recordDifference(flow, error);
@@ -181,28 +186,16 @@ const namesOf = (proofs: readonly TableProof[]): string => some(proofs.map(({ ta
 
 /**
  * What is left to compare in the pause: rows that never stood still, and tables that were just truncated or rewritten.
- * @param lastChance given in the last attempt. Schemas that keep changing, while each comparison finds their tables
- * equal, are then taken to get only GRANTs.
  * @throws StaleComparison if that would take long
  */
-export async function unprovenRows(
-  flow: Flow,
-  lastChance?: { readonly warn: (text: string) => Promise<void> },
-): Promise<readonly Unproven[]> {
+export async function unprovenRows(flow: Flow, doubts?: SwapDoubts): Promise<readonly Unproven[]> {
   const stale = (due: readonly TableProof[], cause: string): StaleComparison =>
     new StaleComparison(
       `database ${flow.database}: the comparison of ${namesOf(due)} is out of date after ${cause}`,
     );
-  let proofs = await proofsOf(flow);
-  const granted = proofs.filter(({ restless, unlessSwapped }) => restless !== unlessSwapped);
-  if (takeLong(granted)) {
-    if (lastChance === undefined) throw stale(granted, 'changes to several schemas');
-    await lastChance.warn(
-      `database ${flow.database}: the schemas of ${namesOf(granted)} keep changing, and pgcm takes that for GRANTs. ` +
-        'If they have swapped their names since the last comparison, rows may be in the wrong table. In that case, compare them with the other side before you remove it',
-    );
-    proofs = proofs.map((proof) => ({ ...proof, restless: proof.unlessSwapped }));
-  }
+  const proofs = await proofsOf(flow, doubts);
+  const doubtful = proofs.filter(({ isDoubtful }) => isDoubtful);
+  if (takeLong(doubtful)) throw stale(doubtful, 'changes to several schemas');
   const large = proofs.filter((proof) => proof.restless === undefined && takeLong([proof]));
   if (large.length > 0) throw stale(large, 'an ALTER or a rewrite');
   return proofs.flatMap(({ table, restless }) => {

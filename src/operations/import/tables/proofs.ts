@@ -134,7 +134,7 @@ export async function proveTables(
   const total = due.reduce((sum, { table }) => sum + table.pages, 0);
   const differences: RowsDiffer[] = [];
   let done = 0;
-  for (const { table, stamp, restless, isDoubtful } of due) {
+  for (const { table, stamp, restless } of due) {
     const before = done;
     const onProgress = (share: number): Promise<void> =>
       task.progress(`${database} is compared`, (before + share * table.pages) / total);
@@ -151,7 +151,6 @@ export async function proveTables(
         `proof = CASE WHEN proof IS NOT NULL THEN ${literal(stamp)} END, restless = ARRAY[${keys.map(literal).join()}]::text[],
          differs = false, timeline = DEFAULT`,
       );
-      if (isDoubtful) doubts?.refute(flow, table);
     } catch (error) {
       if (!(error instanceof RowsDiffer)) throw error;
       await recordDifference(flow, error);
@@ -159,6 +158,9 @@ export async function proveTables(
     }
     done += table.pages;
   }
+  // Not sooner: after a lost connection, the namesakes of the first table would count as compared.
+  if (differences.length === 0)
+    for (const { table, isDoubtful } of due) if (isDoubtful) doubts?.refute(flow, table);
   return differences;
 }
 

@@ -127,6 +127,9 @@ describe('the dashboard and the alerts, with a Prometheus that scrapes a real cl
   it('shows the loss of the primary, and raises the alerts for it', async () => {
     await (await monitored.cluster.primary()).crash();
     await becomes(['1'], () => values('Daemons down'));
-    await becomes(['PgcmDown', 'PgcmFailover', ...ALWAYS], alerts);
+    await becomes(['PgcmDown', 'PgcmFailover', 'PgcmFinding', ...ALWAYS], alerts);
+    await becomes(['member-down', 'no-answer'], async () =>
+      (await query('ALERTS{alertname="PgcmFinding"}')).map(({ metric }) => metric['kind']).sort(),
+    );
   });
 });

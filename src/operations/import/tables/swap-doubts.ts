@@ -31,7 +31,7 @@ export class SwapDoubts {
     if (tables.reduce((sum, { pages }) => sum + pages, 0) <= NEGLIGIBLE_PAGES) return new Set();
     const warning =
       `Warning: database ${flow.database}: the schemas of ${some(tables.map(({ name }) => name))} keep changing, and pgcm takes that for GRANTs. ` +
-      'If they swap their names during this command, rows may go to the wrong table. In that case, compare them with the other side before you remove it';
+      `If they swap their names during this command, rows may go to the wrong table. In that case, compare these tables with those on ${flow.from.title}, and keep that server until then`;
     if (!this.#warned.has(warning)) await this.#say(warning);
     this.#warned.add(warning);
     return new Set(tables);

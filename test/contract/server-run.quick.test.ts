@@ -233,25 +233,33 @@ describe('starting and stopping the local PostgreSQL', () => {
       await server.stop('immediate', never);
       const history = join(member.options.dataDirectory, 'pg_wal', '00000003.history');
       writeFileSync(history, '# a placeholder\n');
-      // The first file then takes all the time that a start has for the spool.
-      if (isSlow)
-        t.mock.method(
-          WalSpool.prototype,
-          'addText',
-          function (this: WalSpool, name: string, text: string) {
-            return delay(600).then(() => this.addText(name, text));
-          },
-          { times: 1 },
-        );
+      // Whatever this machine's disk does, the first file takes all the time that a start has for the spool, or none.
+      let now = performance.now();
+      const clock = t.mock.method(performance, 'now', () => now);
+      t.mock.method(
+        WalSpool.prototype,
+        'addText',
+        function (this: WalSpool, name: string, text: string) {
+          if (isSlow) now += 600;
+          return delay(isSlow ? 600 : 0).then(() => this.addText(name, text));
+        },
+        { times: 1 },
+      );
       await server.start(undefined, never);
+      clock.mock.restore();
+      assert.ok(!existsSync(history));
+      // Clients may be waiting, so a slow start leaves the rest for the time after the promotion.
+      assert.equal(existsSync(join(history, '..', 'archive_status', `${file}.ready`)), isSlow);
+      const timeline = isSlow ? 3 : 2;
+      if (isSlow) await server.promote(timeline, never);
       mkdirSync(archive);
       const stop = new AbortController();
       const managedSystem = (await WalSpool.of(member.options))?.systemIdentifier;
       const roles = { isPrimary: true, isEntitled: true, isClaiming: false, hasOtherPrimary: false };
-      const keeper = server.archive.run(() => ({ timeline: 2, managedSystem, ...roles }), stop.signal);
+      const keeper = server.archive.run(() => ({ timeline, managedSystem, ...roles }), stop.signal);
       await eventually(() => existsSync(join(archive, file))).finally(() => stop.abort());
       await keeper;
-      assert.ok(!existsSync(history));
+      assert.equal(existsSync(history), isSlow);
       assert.deepEqual(members.log.lines, []);
     });
 

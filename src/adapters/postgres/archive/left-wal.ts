@@ -29,12 +29,6 @@ import { LocalWal } from '../wal/local-wal.js';
 const START_BUDGET: Milliseconds = 500;
 
 /**
- * A crash right after a promotion leaves at most about so many files. A start spools them however long that takes, because
- * archive_command stays paused if one is left, until the member streams or is promoted.
- */
-const FILES_OF_PROMOTION = 4;
-
-/**
  * Prepares a stopped PostgreSQL so that its start neither depends on the archive nor leaves a gap in it. restore_command
  * is paused, because a history file from the archive can name a timeline that the local WAL does not lead to.
  * PostgreSQL would then refuse to start.
@@ -57,9 +51,7 @@ export async function prepareArchive(
   // With archive_mode = always, a standby archives its files itself. But they may stem from a failed promotion.
   if (mode === 'on' || (mode === 'always' && pauses.has(...ARCHIVING))) {
     const spool = new WalSpool(options, control.systemIdentifier);
-    const status = new ArchiveStatus(options.dataDirectory);
-    const spoolsAll = pauses.has(...ARCHIVING) && (await status.names('ready')).length <= FILES_OF_PROMOTION;
-    await spoolReady(options, spool, signal, spoolsAll ? Infinity : START_BUDGET).catch((error: unknown) => {
+    await spoolReady(options, spool, signal, START_BUDGET).catch((error: unknown) => {
       if (signal.aborted) throw error;
       log.warn(
         events.postgresWarning,
@@ -67,7 +59,7 @@ export async function prepareArchive(
         'unarchived WAL stays in pg_wal for now',
       );
     });
-    const isLeft = (await status.names('ready')).length > 0;
+    const isLeft = (await new ArchiveStatus(options.dataDirectory).names('ready')).length > 0;
     if (isLeft) pauses.pause('wal_keep_size');
     else pauses.resume('wal_keep_size', ...ARCHIVING);
   }

@@ -8,7 +8,7 @@ import { becomeServerUser } from './server-process.js';
 becomeServerUser();
 
 const SCHEMA = `CREATE SCHEMA a; CREATE SCHEMA b; CREATE TABLE a.t (id int PRIMARY KEY); CREATE TABLE b.t (id int PRIMARY KEY);
-  CREATE SCHEMA d; CREATE SCHEMA e; CREATE TABLE d.t (id int PRIMARY KEY); CREATE TABLE e.t (id int PRIMARY KEY);
+  CREATE SCHEMA api; CREATE SCHEMA d; CREATE SCHEMA e; CREATE TABLE d.t (id int PRIMARY KEY); CREATE TABLE e.t (id int PRIMARY KEY);
   CREATE TABLE jobs (id serial PRIMARY KEY, n int); CREATE DOMAIN amount AS int; CREATE MATERIALIZED VIEW ids AS SELECT id FROM jobs`;
 
 const DAILY_WORK = `TRUNCATE jobs; ANALYZE jobs; REFRESH MATERIALIZED VIEW ids; CREATE TEMP TABLE scratch (id serial);
@@ -31,16 +31,16 @@ describe("an application's daily work during an import", () => {
   });
   after(() => pair.stop());
 
-  it('keeps the proofs after a GRANT on a schema, but not after two schemas have swapped their names', async (t) => {
+  it('keeps the proofs after GRANTs on schemas, but not after two schemas have swapped their names', async (t) => {
     const flow = pair.flow(t);
     const from = new ImportServer('source', flow.from);
     t.after(() => from.close());
     const unproven = async (): Promise<string[]> =>
       (await unprovenRows({ ...flow, from })).map(({ table }) => table.name).sort();
     assert.match(await pair.run('switch', 'dry-run'), /^done/);
-    pair.psql('GRANT USAGE ON SCHEMA a TO PUBLIC; GRANT CREATE ON SCHEMA a TO PUBLIC');
+    pair.psql('GRANT USAGE ON SCHEMA a, b TO PUBLIC; GRANT CREATE ON SCHEMA a TO PUBLIC');
     assert.deepEqual(await unproven(), []);
-    pair.psql(`${SWAP}; ${SWAP}`);
+    pair.psql(`${SWAP}; ${SWAP}; SELECT pg_stat_force_next_flush()`);
     assert.deepEqual(await unproven(), ['a.t', 'b.t']);
   });
 
@@ -86,9 +86,9 @@ describe("an application's daily work during an import", () => {
     assert.match(await pair.run('copy'), /^done/);
   });
 
-  it('compares again outside of the pause after GRANTs, if the tables are large together', async () => {
+  it('compares again outside of the pause after a swap, if the tables are large together', async () => {
     await setPages(5_000);
-    assert.match(await disturbed('switch', 1, grant), /^2 done/);
+    assert.match(await disturbed('switch', 1, () => pair.psql(`${SWAP}; ${SWAP}`)), /^2 done/);
   });
 
   it('pauses again after a migration of both sides at the last moment', async () => {
@@ -119,9 +119,75 @@ describe("an application's daily work during an import", () => {
     assert.match(said, /^3 undone.*changes to several schemas/);
   });
 
-  it('switches in one pause, with a warning, if a job keeps granting on the schemas of large tables', async () => {
+  const proofs = (): Promise<unknown> =>
+    pair.ask(
+      'cluster',
+      `SELECT string_agg(proof, ' ' ORDER BY relid) FROM pgcm_import.tables WHERE relid::regclass::text ~ '[.]t$'`,
+    );
+
+  async function switchBesideGrants(): Promise<string> {
+    assert.match(await pair.run('switch', 'dry-run'), /^done/);
+    const earlier = await proofs();
     grant();
-    const goOn = (): void => pair.psql('GRANT USAGE ON SCHEMA a, b, d, e TO PUBLIC');
-    assert.match(await disturbed('switch', Infinity, goOn), /^1 done[^]*Warning: .*a\.t.* keep changing/);
+    await pair.trouble();
+    const said = await disturbed('switch', Infinity, grant);
+    assert.match(said, /^1 done/);
+    assert.equal(await proofs(), earlier);
+    assert.match(await pair.run('back'), /^done/);
+    return said;
+  }
+
+  it('neither compares nor pauses again if a job keeps granting on the schemas of large tables', async () => {
+    assert.doesNotMatch(await switchBesideGrants(), /Warning/);
+  });
+
+  it('keeps the proofs of release 0.4.0, and sees a later swap', async () => {
+    assert.match(await pair.run('switch', 'dry-run'), /^done/);
+    await pair.ask('cluster', `UPDATE pgcm_import.tables SET proof = split_part(proof, ';', 1)`);
+    const swap = (): void => pair.psql(`${SWAP}; ${SWAP}`);
+    assert.match(await disturbed('switch', 1, swap), /^2 done(?![^]*Warning)/);
+    assert.match(await pair.run('back'), /^done/);
+  });
+
+  it('pauses once beside GRANTs and the renames of a schema without tables', async () => {
+    const rotate = (): void => {
+      pair.psql('ALTER SCHEMA api RENAME TO old; ALTER SCHEMA old RENAME TO api');
+      grant();
+    };
+    assert.match(await disturbed('switch', Infinity, rotate), /^1 done/);
+    assert.match(await pair.run('back'), /^done/);
+  });
+
+  it('does not take GRANTs for renames when they move rows of pg_namespace to other pages', async () => {
+    pair.psql('INSERT INTO b.t SELECT generate_series(100, 50000)');
+    assert.match(await pair.run('switch', 'dry-run'), /^done/);
+    const earlier = await proofs();
+    pair.psql('DO $$ BEGIN FOR n IN 1..200 LOOP GRANT USAGE ON SCHEMA a, b TO PUBLIC; END LOOP; END $$');
+    assert.match(await pair.run('switch', 'dry-run'), /^done/);
+    assert.equal(await proofs(), earlier);
+  });
+
+  describe('if PostgreSQL does not count renames', () => {
+    before(() => pair.psql('ALTER SYSTEM SET track_counts = off; SELECT pg_reload_conf()', 'postgres'));
+
+    it('only warns after GRANTs, and only once', async () => {
+      assert.equal((await switchBesideGrants()).match(/Warning: .*a\.t.* for GRANTs/g)?.length, 1);
+    });
+
+    it('finds the rows that differ after a swap that has lasted', async () => {
+      assert.match(await pair.run('switch', 'dry-run'), /^done/);
+      pair.psql(`${SWAP}; INSERT INTO a.t VALUES (3)`);
+      await pair.trouble();
+      pair.psql(SWAP);
+      assert.match(await pair.run('switch'), /^refused.*a\.t differs/);
+      assert.match(await pair.run('copy'), /^done/);
+    });
+
+    it('finds them after any swap if the tables are tiny', async () => {
+      pair.psql('TRUNCATE b.t');
+      assert.match(await pair.run('switch', 'dry-run'), /^done/);
+      pair.psql(`${SWAP}; INSERT INTO a.t VALUES (4); ${SWAP}`);
+      assert.match(await pair.run('switch'), /^refused.*a\.t differs/);
+    });
   });
 });

@@ -110,7 +110,7 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
       `PostgreSQL ${newestPostgresql}`,
       'contract',
       oneOf(
-        'server-(create|promote|rewind|run)|failover-slots|recovery-wal|native-import(-traps)?|import-(answers|migrations|rights|stream|sweep)',
+        'server-(create|promote|rewind|run)|failover-slots|recovery-wal|native-import(-traps)?|import-(answers|daily-work|migrations|rights|stream|sweep)',
       ),
       { PGCM_POSTGRESQL: newestPostgresql },
     ),

@@ -15,24 +15,22 @@ import { adoptSettings } from './schema/adopt-settings.js';
 import { schemaStamp } from './schema/stamps.js';
 import { StaleComparison } from './stale.js';
 import { catchUp, copySequences, isSubscribed, hasSlot } from './stream.js';
-import { SwapDoubts } from './tables/swap-doubts.js';
 import { proveTables } from './tables/proofs.js';
 import { copyExtensionRows, changedExtensionRows } from './tables/extension-rows.js';
 import { disputedSettings, hiddenSettings } from './schema/setting-doubts.js';
 
 /** What must hold before the clients go to the other side. Each method throws PgcmError `refused` if it does not. */
 export class Readiness {
-  readonly doubts: SwapDoubts;
   readonly #task: ImportTask;
   readonly #databases: readonly string[];
   /** The differences that were named when the command began. The consent covers no later one. */
   readonly #named = new Set<string>();
   /** For each database, the last comparison of its schemas. */
   readonly #compared = new Map<string, { readonly stamp: string; readonly found: readonly string[] }>();
+  readonly #warnings = new Set<string>();
   #rehearsing: Promise<unknown> = Promise.resolve();
 
   constructor(task: ImportTask, databases: readonly string[]) {
-    this.doubts = new SwapDoubts(task.say);
     this.#task = task;
     this.#databases = databases;
   }
@@ -78,7 +76,7 @@ export class Readiness {
       // After a migration, they never would.
       await requireSameSchema(flow);
       await catchUp(flow, task.signal);
-      return proveTables(task, flow, { doubts: this.doubts });
+      return proveTables(task, flow, { warn: (text) => this.#warnOnce(text) });
     };
     const [first, ...others] = await yielding(task, from, database, () => persisting(task, compare)).catch(
       async (error: unknown) => {
@@ -110,6 +108,11 @@ export class Readiness {
     await copySequences(flow);
     if (flow.to.side === 'cluster') await copyExtensionRows(flow, this.#databases);
     else this.#requireNamed(inDatabase(flow, await changedExtensionRows(flow)));
+  }
+
+  async #warnOnce(text: string): Promise<void> {
+    if (!this.#warnings.has(text)) await this.#task.say(text);
+    this.#warnings.add(text);
   }
 
   #allDifferences(flow: Flow): Promise<readonly string[]> {

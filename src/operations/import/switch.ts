@@ -194,7 +194,7 @@ async function warmUp({ task, readiness }: SwitchAttempt, flow: Flow): Promise<O
   await readiness.handOverUnreplicated(flow);
   const stamp = await catalogStamp(flow);
   await readiness.requireNothingNew(flow);
-  const unproven = await unprovenRows(flow, readiness.doubts);
+  const unproven = await unprovenRows(flow);
   const lag = await catchUp(flow, signal);
   if (lag > operation.maxPause)
     throw new PgcmError(
@@ -251,7 +251,7 @@ async function handOver(
   if (hasChanged) await readiness.requireSameCatalogs(flow);
   await drain(flow, signal, position);
   signal.throwIfAborted();
-  await proveRest(flow, hasChanged ? await unprovenRows(flow, readiness.doubts) : unproven);
+  await proveRest(flow, hasChanged ? await unprovenRows(flow) : unproven);
   await readiness.handOverUnreplicated(flow);
   // The subscription has not waited for the disks. This session has seen its commits, so no crash has lost them since.
   await recordTurn(flow);

@@ -34,3 +34,10 @@ export const SUPERUSERS = `(SELECT oid FROM pg_roles WHERE rolsuper OR rolname =
 /** The word for ALTER and DROP, from the column `type` of pg_identify_object. */
 export const OBJECT_KEYWORD = `CASE type WHEN 'statistics object' THEN 'STATISTICS' WHEN 'aggregate' THEN 'ROUTINE'
   ELSE upper(replace(type, '-', ' ') COLLATE "C") END`;
+
+/**
+ * The updates of pg_namespace that were not HOT. Each rename is one, because the name has an index. Null if PostgreSQL does
+ * not count them, and in PostgreSQL 14, where the question would wait for the collector.
+ */
+export const NON_HOT_SCHEMA_UPDATES = `CASE WHEN current_setting('server_version_num')::int >= 150000 AND current_setting('track_counts')::bool
+  THEN pg_stat_get_tuples_updated('pg_namespace'::regclass) - pg_stat_get_tuples_hot_updated('pg_namespace'::regclass) END`;

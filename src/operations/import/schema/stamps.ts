@@ -1,6 +1,6 @@
 import { CLOSED_SETTING } from '../rights/connect-rights.js';
 import { type Flow, onBoth, OWN } from '../servers.js';
-import { ofExtensions, SCHEMAS } from './catalog.js';
+import { NON_HOT_SCHEMA_UPDATES, ofExtensions, SCHEMAS } from './catalog.js';
 
 /** Tells whether the catalogs have changed on either side. That is much quicker than comparing them, so it fits into the pause. */
 
@@ -112,6 +112,7 @@ const COMMENT_STAMP = contents(`${COMMENTED}, description`, `${COMMENTS} AND ${C
 
 const OTHERS = ['default_acl', 'publication_rel', 'subscription_rel', 'largeobject_metadata', 'auth_members'];
 
+/** A session may report its renames of schemas only when the pause ends it. */
 const CATALOG_STAMP = `SELECT ROW(${[
   ...[...Object.keys(DEFINITIONS), ...OTHERS].map((name) => `pg_${name}`),
   ...Object.entries(DETAILS).map(([name, condition]) => `pg_${name} WHERE ${condition}`),
@@ -119,7 +120,7 @@ const CATALOG_STAMP = `SELECT ROW(${[
   LINKS,
 ]
   .map(versions)
-  .join()}, ${MAPPINGS},
+  .join()}, ${MAPPINGS}, ${NON_HOT_SCHEMA_UPDATES},
   (SELECT sum(hashtext(r::text)) FROM pg_roles r),
   (SELECT sum(hashtext(ROW(setdatabase, setrole, setting)::text)) FROM pg_db_role_setting, unnest(setconfig) setting
    WHERE setting <> '${CLOSED_SETTING}'))::text`;

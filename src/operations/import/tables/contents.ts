@@ -11,8 +11,6 @@ import { type ImportTask, persisting } from '../task.js';
 
 export interface ComparedTable {
   readonly name: string;
-  /** The name without the schema. */
-  readonly relname: string;
   readonly columns: string;
   /** A SET list with the inputs of its generated columns, or null. Only an update of those computes them again. */
   readonly regenerating: string | null;
@@ -37,7 +35,7 @@ const RANGE_ROWS = 20_000;
 const ROUNDS = 4;
 
 const LIST = `
-  SELECT oid::regclass::text AS name, relname, relpages::float8 + 1 AS pages, greatest(reltuples, 1)::float8 AS rows,
+  SELECT oid::regclass::text AS name, relpages::float8 + 1 AS pages, greatest(reltuples, 1)::float8 AS rows,
     CASE WHEN pg_stat_get_tuples_updated(oid) = 0 AND pg_stat_get_tuples_inserted(oid) > ${RANGE_ROWS} THEN 16384 ELSE 1 END AS groups,
     (SELECT coalesce(string_agg(quote_ident(attname), ','), '') FROM pg_attribute
      WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS columns,

@@ -13,7 +13,7 @@ import {
 import { type Flow, onBoth, serversOf, OWN, restoring, literal, some } from '../servers.js';
 import type { ImportTask } from '../task.js';
 import { StaleComparison } from '../stale.js';
-import type { SwapDoubts } from './swap-doubts.js';
+import { swapBetween, withoutTrace, withTraces } from './swaps.js';
 
 /**
  * Remembers which tables were found equal, so that a switch need not compare them again. Replication keeps such a table
@@ -31,36 +31,24 @@ const STAMPS = `
     ARRAY(SELECT indkey::text FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident) ORDER BY 1),
     CASE WHEN $1 THEN ARRAY(SELECT oid::text FROM pg_publication_rel WHERE prrelid = c.oid ORDER BY 1)
       ELSE ARRAY(SELECT xmin::text FROM pg_subscription_rel WHERE srrelid = c.oid ORDER BY 1) END)::text) AS stamp,
-    CASE WHEN $1 AND count(*) OVER twins > 1 THEN concat(';', version, ';', sum(version) OVER twins - version) ELSE '' END AS schemas
-  FROM ${TABLES} c JOIN (SELECT oid, xmin::text::int8 FROM pg_namespace) n (relnamespace, version) USING (relnamespace)
-  WINDOW twins AS (PARTITION BY relname)`;
-
-/**
- * Two schemas can swap their names for a while, and so receive the rows of each other's tables. That rewrites the rows of
- * both in pg_namespace, while a GRANT on a schema rewrites one. So if other tables have the same name, a stamp ends with the
- * versions of the table's schema and of theirs, and one of the two must stay.
- */
-function mayHaveSwapped(proof: string, stamp: string): boolean {
-  const [, own, others] = proof.split(';');
-  const [, ownNow, othersNow] = stamp.split(';');
-  return own !== ownNow && others !== othersNow;
-}
-
-const withoutSchemas = (stamp: string): string => stamp.replace(/;.*/, '');
+    CASE WHEN $1 THEN trace ELSE '' END AS trace
+  FROM ${withTraces(TABLES)} c`;
 
 interface TableProof {
   readonly table: ComparedTable;
+  /** What to record if the whole table is found equal. */
   readonly stamp: string;
+  /** The part of the stamp that swaps.ts reads. */
+  readonly trace: string;
   /** Undefined if the table has no proof with this stamp. Otherwise the keys that the proof does not cover. */
   readonly restless: readonly string[] | undefined;
-  /** Its proof is void only because schemas may have swapped their names. */
-  readonly isDoubtful: boolean;
+  readonly swap: ReturnType<typeof swapBetween>;
 }
 
-async function proofsOf(flow: Flow, doubts: SwapDoubts | undefined): Promise<readonly TableProof[]> {
+async function proofsOf(flow: Flow): Promise<readonly TableProof[]> {
   const { database, from } = flow;
   const stamps = await onBoth(flow, async (server) => {
-    const rows = await server.rows<{ name: string; stamp: string; schemas: string }>(
+    const rows = await server.rows<{ name: string; stamp: string; trace: string }>(
       database,
       STAMPS,
       server === from,
@@ -71,21 +59,44 @@ async function proofsOf(flow: Flow, doubts: SwapDoubts | undefined): Promise<rea
     database,
     `SELECT proof, restless FROM ${OWN}.tables WHERE proof IS NOT NULL`,
   );
-  const proofs = new Map(stored.map((row) => [withoutSchemas(row.proof), row]));
-  const all = (await comparedTables(flow)).map((table) => {
+  const proofs = new Map(stored.map((row) => [withoutTrace(row.proof), row]));
+  return (await comparedTables(flow)).map((table) => {
     const sides = stamps.map((side) => side.get(table.name));
-    const stamp = sides.map((side) => side?.stamp).join() + (sides[0]?.schemas ?? '');
-    const found = proofs.get(withoutSchemas(stamp));
-    return { table, stamp, found, isDoubtful: found !== undefined && mayHaveSwapped(found.proof, stamp) };
+    const trace = sides[0]?.trace ?? '';
+    const stamp = sides.map((side) => side?.stamp).join() + trace;
+    const found = proofs.get(withoutTrace(stamp));
+    const swap = swapBetween(found?.proof ?? stamp, stamp);
+    return { table, stamp, trace, restless: swap === 'likely' ? undefined : found?.restless, swap };
   });
-  const doubtful = all.filter(({ isDoubtful }) => isDoubtful).map(({ table }) => table);
-  const waived = await doubts?.waive(flow, doubtful);
-  return all.map(({ table, stamp, found, isDoubtful }) =>
-    // With the stored stamp, the next command has the doubt again.
-    found !== undefined && waived?.has(table) === true
-      ? { table, stamp: found.proof, restless: found.restless, isDoubtful: false }
-      : { table, stamp, restless: isDoubtful ? undefined : found?.restless, isDoubtful },
+}
+
+const pagesOf = (proofs: readonly TableProof[]): number =>
+  proofs.reduce((sum, { table }) => sum + table.pages, 0);
+
+const namesOf = (proofs: readonly TableProof[]): string => some(proofs.map(({ table }) => table.name));
+
+/** Comparing so little takes no time that anybody would notice. Each table counts at least as a page. */
+const ARE_TINY = `SELECT sum(greatest(pg_table_size(to_regclass(name)), 8192)) <= pg_size_bytes('1 MB') FROM unnest($1::text[]) name`;
+
+/** If a swap can be neither seen nor ruled out, tiny tables lose their proofs, and others cause a warning. */
+async function cautiousProofs(flow: Flow, warn: ProofOptions['warn']): Promise<readonly TableProof[]> {
+  const proofs = await proofsOf(flow);
+  // A proof of release 0.4.0 has no trace yet.
+  await serversOf(flow).cluster.rows(
+    flow.database,
+    `UPDATE ${OWN}.tables SET proof = stamp FROM unnest($1::text[]) stamp WHERE proof = split_part(stamp, ';', 1)`,
+    proofs.map(({ stamp }) => stamp),
   );
+  const unknown = proofs.filter(({ swap }) => swap === 'unknown');
+  if (unknown.length === 0) return proofs;
+  const names = unknown.map(({ table }) => table.name);
+  if (await flow.to.value<boolean>(flow.database, ARE_TINY, names))
+    return proofs.map((proof) => (proof.swap === 'unknown' ? { ...proof, restless: undefined } : proof));
+  await warn?.(
+    `Warning: database ${flow.database}: the schemas of ${namesOf(unknown)} have changed since their comparison, and pgcm takes that for GRANTs. ` +
+      `If they have swapped their names for a moment instead, rows may be in the wrong table. In that case, compare these tables with those on ${flow.from.title}, and keep that server until then`,
+  );
+  return proofs;
 }
 
 const WATCHED = `(SELECT tgrelid FROM pg_trigger WHERE tgname = '${OWN}')`;
@@ -111,15 +122,20 @@ export async function unwatchWrites({ database, to }: Flow): Promise<void> {
     await to.rows(database, restoring(`DROP TRIGGER ${OWN} ON ${name}`));
 }
 
+interface ProofOptions {
+  /** The tables to consider. The default is all. */
+  readonly names?: readonly string[];
+  readonly warn?: (text: string) => Promise<void>;
+}
+
 /**
  * Compares the tables and rows that have no proof, while the clients work.
- * @param names the tables to consider. The default is all.
  * @returns what differs. The next copy renews those tables.
  */
 export async function proveTables(
   task: ImportTask,
   flow: Flow,
-  { names, doubts }: { readonly names?: readonly string[]; readonly doubts?: SwapDoubts },
+  { names, warn }: ProofOptions,
 ): Promise<readonly RowsDiffer[]> {
   const { database, to } = flow;
   if (to.side === 'cluster')
@@ -128,18 +144,20 @@ export async function proveTables(
       `UPDATE ${OWN}.tables SET proof = NULL WHERE relid IN (SELECT oid FROM ${TABLES} c) AND relid NOT IN ${WATCHED}`,
     );
   await watchWrites(flow);
-  const due = (await proofsOf(flow, doubts)).filter(
+  const due = (await cautiousProofs(flow, warn)).filter(
     ({ table, restless }) => restless?.length !== 0 && (names?.includes(table.name) ?? true),
   );
-  const total = due.reduce((sum, { table }) => sum + table.pages, 0);
+  const total = pagesOf(due);
   const differences: RowsDiffer[] = [];
   let done = 0;
-  for (const { table, stamp, restless } of due) {
+  for (const { table, stamp, trace, restless } of due) {
     const before = done;
     const onProgress = (share: number): Promise<void> =>
       task.progress(`${database} is compared`, (before + share * table.pages) / total);
     const keysLeft = table.key.length > 0 ? restless : undefined;
-    if (keysLeft === undefined) await record(flow, table.name, `proof = 'comparing'`);
+    if (keysLeft === undefined) await record(flow, table.name, `proof = ${literal(`comparing${trace}`)}`);
+    // Some rows say nothing about a swap, so they leave the trace as it was.
+    const proof = keysLeft === undefined ? literal(stamp) : 'proof';
     try {
       const keys =
         keysLeft === undefined
@@ -148,7 +166,7 @@ export async function proveTables(
       await record(
         flow,
         table.name,
-        `proof = CASE WHEN proof IS NOT NULL THEN ${literal(stamp)} END, restless = ARRAY[${keys.map(literal).join()}]::text[],
+        `proof = CASE WHEN proof IS NOT NULL THEN ${proof} END, restless = ARRAY[${keys.map(literal).join()}]::text[],
          differs = false, timeline = DEFAULT`,
       );
     } catch (error) {
@@ -158,9 +176,6 @@ export async function proveTables(
     }
     done += table.pages;
   }
-  // Not sooner: after a lost connection, the namesakes of the first table would count as compared.
-  if (differences.length === 0)
-    for (const { table, isDoubtful } of due) if (isDoubtful) doubts?.refute(flow, table);
   return differences;
 }
 
@@ -181,23 +196,20 @@ export async function record(flow: Flow, name: string, change: string): Promise<
 /** Clients would wait for seconds while a larger table is compared. */
 const MAX_PAUSE_PAGES = 8_192;
 
-const takeLong = (proofs: readonly TableProof[]): boolean =>
-  proofs.reduce((sum, { table }) => sum + table.pages, 0) > MAX_PAUSE_PAGES;
-
-const namesOf = (proofs: readonly TableProof[]): string => some(proofs.map(({ table }) => table.name));
+const takeLong = (proofs: readonly TableProof[]): boolean => pagesOf(proofs) > MAX_PAUSE_PAGES;
 
 /**
  * What is left to compare in the pause: rows that never stood still, and tables that were just truncated or rewritten.
  * @throws StaleComparison if that would take long
  */
-export async function unprovenRows(flow: Flow, doubts?: SwapDoubts): Promise<readonly Unproven[]> {
+export async function unprovenRows(flow: Flow): Promise<readonly Unproven[]> {
   const stale = (due: readonly TableProof[], cause: string): StaleComparison =>
     new StaleComparison(
       `database ${flow.database}: the comparison of ${namesOf(due)} is out of date after ${cause}`,
     );
-  const proofs = await proofsOf(flow, doubts);
-  const doubtful = proofs.filter(({ isDoubtful }) => isDoubtful);
-  if (takeLong(doubtful)) throw stale(doubtful, 'changes to several schemas');
+  const proofs = await proofsOf(flow);
+  const swapped = proofs.filter(({ swap }) => swap === 'likely');
+  if (takeLong(swapped)) throw stale(swapped, 'changes to several schemas');
   const large = proofs.filter((proof) => proof.restless === undefined && takeLong([proof]));
   if (large.length > 0) throw stale(large, 'an ALTER or a rewrite');
   return proofs.flatMap(({ table, restless }) => {

@@ -24,7 +24,7 @@ const SWAP = 'ALTER SCHEMA a RENAME TO c; ALTER SCHEMA b RENAME TO a; ALTER SCHE
 describe("an application's daily work during an import", () => {
   let pair: ImportPair;
   before(async () => {
-    pair = await ImportPair.start({ logging_collector: 'off', log_statement: 'all' });
+    pair = await ImportPair.start({ logging_collector: 'off', log_statement: 'all', autovacuum: 'off' });
     pair.psql('ALTER ROLE mover SUPERUSER', 'postgres');
     pair.psql(`${SCHEMA}; ${DAILY_WORK}`);
     assert.match(await pair.run('copy'), /^done/);
@@ -144,6 +144,10 @@ describe("an application's daily work during an import", () => {
   it('keeps the proofs of release 0.4.0, and sees a later swap', async () => {
     assert.match(await pair.run('switch', 'dry-run'), /^done/);
     await pair.ask('cluster', `UPDATE pgcm_import.tables SET proof = split_part(proof, ';', 1)`);
+    // Only another comparison would find this row.
+    await pair.ask('cluster', 'SET session_replication_role = replica; INSERT INTO d.t VALUES (1)');
+    assert.match(await pair.run('switch', 'dry-run'), /^done/);
+    await pair.ask('cluster', 'SET session_replication_role = replica; DELETE FROM d.t');
     const swap = (): void => pair.psql(`${SWAP}; ${SWAP}`);
     assert.match(await disturbed('switch', 1, swap), /^2 done(?![^]*Warning)/);
     assert.match(await pair.run('back'), /^done/);
@@ -174,6 +178,11 @@ describe("an application's daily work during an import", () => {
       assert.equal((await switchBesideGrants()).match(/Warning: .*a\.t.* for GRANTs/g)?.length, 1);
     });
 
+    it('warns after changes at the last moment too', async () => {
+      assert.match(await disturbed('switch', 1, grant), /^1 done[^]*have waited.*\nWarning: .* for GRANTs/);
+      assert.match(await pair.run('back'), /^done/);
+    });
+
     it('finds the rows that differ after a swap that has lasted', async () => {
       assert.match(await pair.run('switch', 'dry-run'), /^done/);
       pair.psql(`${SWAP}; INSERT INTO a.t VALUES (3)`);
@@ -184,10 +193,9 @@ describe("an application's daily work during an import", () => {
     });
 
     it('finds them after any swap if the tables are tiny', async () => {
-      pair.psql('TRUNCATE b.t');
-      assert.match(await pair.run('switch', 'dry-run'), /^done/);
-      pair.psql(`${SWAP}; INSERT INTO a.t VALUES (4); ${SWAP}`);
-      assert.match(await pair.run('switch'), /^refused.*a\.t differs/);
+      pair.psql('TRUNCATE b.t; ANALYZE a.t, b.t');
+      const swap = (): void => pair.psql(`${SWAP}; INSERT INTO a.t VALUES (4); ${SWAP}`);
+      assert.match(await disturbed('switch', 1, swap), /^1 undone.*a\.t differs/);
     });
   });
 });

@@ -9,13 +9,13 @@ import { untouchableIn } from './rights/connect-rights.js';
 import { renumberedTypes, typesWarning } from './schema/objects.js';
 import { changedPasswords, carryOrName } from './losses.js';
 import { PgcmError } from '../../domain/errors.js';
-import type { RowsDiffer } from './tables/contents.js';
+import type { RowsDiffer, Unproven } from './tables/contents.js';
 import { requireReplicated, requireSameDumps, requireSameSchema } from './schema/differences.js';
 import { adoptSettings } from './schema/adopt-settings.js';
 import { schemaStamp } from './schema/stamps.js';
 import { StaleComparison } from './stale.js';
 import { catchUp, copySequences, isSubscribed, hasSlot } from './stream.js';
-import { proveTables } from './tables/proofs.js';
+import { proveTables, unprovenRows } from './tables/proofs.js';
 import { copyExtensionRows, changedExtensionRows } from './tables/extension-rows.js';
 import { disputedSettings, hiddenSettings } from './schema/setting-doubts.js';
 
@@ -28,6 +28,7 @@ export class Readiness {
   /** For each database, the last comparison of its schemas. */
   readonly #compared = new Map<string, { readonly stamp: string; readonly found: readonly string[] }>();
   readonly #warnings = new Set<string>();
+  #warningsSaid = 0;
   #rehearsing: Promise<unknown> = Promise.resolve();
 
   constructor(task: ImportTask, databases: readonly string[]) {
@@ -76,7 +77,7 @@ export class Readiness {
       // After a migration, they never would.
       await requireSameSchema(flow);
       await catchUp(flow, task.signal);
-      return proveTables(task, flow, { warn: (text) => this.#warnOnce(text) });
+      return proveTables(task, flow, { warn: (text) => this.#warnings.add(text) });
     };
     const [first, ...others] = await yielding(task, from, database, () => persisting(task, compare)).catch(
       async (error: unknown) => {
@@ -85,6 +86,7 @@ export class Readiness {
         throw error;
       },
     );
+    await this.sayWarnings();
     if (others.length > 0)
       await task.say(`the rows of these tables differ too: ${some(others.map(({ table }) => table))}`);
     if (first !== undefined) throw first;
@@ -110,9 +112,15 @@ export class Readiness {
     else this.#requireNamed(inDatabase(flow, await changedExtensionRows(flow)));
   }
 
-  async #warnOnce(text: string): Promise<void> {
-    if (!this.#warnings.has(text)) await this.#task.say(text);
-    this.#warnings.add(text);
+  /** What is left to compare in the pause. */
+  unprovenRows(flow: Flow): Promise<readonly Unproven[]> {
+    return unprovenRows(flow, (text) => this.#warnings.add(text));
+  }
+
+  /** Says each warning of the comparisons once. That takes a write to etcd, so it has no place in the pause. */
+  async sayWarnings(): Promise<void> {
+    for (const text of [...this.#warnings].slice(this.#warningsSaid)) await this.#task.say(text);
+    this.#warningsSaid = this.#warnings.size;
   }
 
   #allDifferences(flow: Flow): Promise<readonly string[]> {

@@ -35,9 +35,14 @@ export const SUPERUSERS = `(SELECT oid FROM pg_roles WHERE rolsuper OR rolname =
 export const OBJECT_KEYWORD = `CASE type WHEN 'statistics object' THEN 'STATISTICS' WHEN 'aggregate' THEN 'ROUTINE'
   ELSE upper(replace(type, '-', ' ') COLLATE "C") END`;
 
+export const SERVER_VERSION = `current_setting('server_version_num')::int`;
+
 /**
- * The updates of pg_namespace that were not HOT. Each rename is one, because the name has an index. Null if PostgreSQL does
- * not count them, and in PostgreSQL 14, where the question would wait for the collector.
+ * How often schemas were renamed, or null if the statistics do not tell. PostgreSQL 14 would wait for its collector. A rename
+ * is never a HOT update, because the name has an index. Neither is an update that moves a row to another page, which only
+ * PostgreSQL 16 and later count.
  */
-export const NON_HOT_SCHEMA_UPDATES = `CASE WHEN current_setting('server_version_num')::int >= 150000 AND current_setting('track_counts')::bool
-  THEN pg_stat_get_tuples_updated('pg_namespace'::regclass) - pg_stat_get_tuples_hot_updated('pg_namespace'::regclass) END`;
+export const SCHEMA_RENAMES = `CASE WHEN ${SERVER_VERSION} >= 150000 AND current_setting('track_counts')::bool THEN (
+  SELECT n_tup_upd - n_tup_hot_upd - coalesce((to_jsonb(s) ->> 'n_tup_newpage_upd')::int8,
+    CASE pg_relation_size(relid) WHEN current_setting('block_size')::int THEN 0 END)
+  FROM pg_stat_all_tables s WHERE relid = 'pg_namespace'::regclass) END`;

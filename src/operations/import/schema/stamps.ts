@@ -1,6 +1,6 @@
 import { CLOSED_SETTING } from '../rights/connect-rights.js';
 import { type Flow, onBoth, OWN } from '../servers.js';
-import { NON_HOT_SCHEMA_UPDATES, ofExtensions, SCHEMAS } from './catalog.js';
+import { ofExtensions, SCHEMA_RENAMES, SCHEMAS } from './catalog.js';
 
 /** Tells whether the catalogs have changed on either side. That is much quicker than comparing them, so it fits into the pause. */
 
@@ -112,7 +112,6 @@ const COMMENT_STAMP = contents(`${COMMENTED}, description`, `${COMMENTS} AND ${C
 
 const OTHERS = ['default_acl', 'publication_rel', 'subscription_rel', 'largeobject_metadata', 'auth_members'];
 
-/** A session may report its renames of schemas only when the pause ends it. */
 const CATALOG_STAMP = `SELECT ROW(${[
   ...[...Object.keys(DEFINITIONS), ...OTHERS].map((name) => `pg_${name}`),
   ...Object.entries(DETAILS).map(([name, condition]) => `pg_${name} WHERE ${condition}`),
@@ -120,16 +119,20 @@ const CATALOG_STAMP = `SELECT ROW(${[
   LINKS,
 ]
   .map(versions)
-  .join()}, ${MAPPINGS}, ${NON_HOT_SCHEMA_UPDATES},
+  .join()}, ${MAPPINGS},
   (SELECT sum(hashtext(r::text)) FROM pg_roles r),
   (SELECT sum(hashtext(ROW(setdatabase, setrole, setting)::text)) FROM pg_db_role_setting, unnest(setconfig) setting
    WHERE setting <> '${CLOSED_SETTING}'))::text`;
 
-const stampOf = async (flow: Flow, sql: string): Promise<string> =>
-  (await onBoth(flow, (server) => server.value(flow.database, sql))).join();
+const stampOf = async (flow: Flow, sql: string, onSender = sql): Promise<string> =>
+  (await onBoth(flow, (server) => server.value(flow.database, server === flow.from ? onSender : sql))).join();
 
-/** Changes with the schema, the files of the tables, the rights, and each temporary table. */
-export const catalogStamp = (flow: Flow): Promise<string> => stampOf(flow, CATALOG_STAMP);
+/**
+ * Changes with the schema, the files of the tables, the rights, and each temporary table. It counts renames too, because a
+ * session may report them only when the pause ends it.
+ */
+export const catalogStamp = (flow: Flow): Promise<string> =>
+  stampOf(flow, CATALOG_STAMP, `${CATALOG_STAMP} || concat(${SCHEMA_RENAMES})`);
 
 /** Changes only if a definition ends up different. It takes longer. On the way back, comments may differ. */
 export const schemaStamp = (flow: Flow): Promise<string> =>

@@ -75,24 +75,25 @@ const pagesOf = (proofs: readonly TableProof[]): number =>
 
 const namesOf = (proofs: readonly TableProof[]): string => some(proofs.map(({ table }) => table.name));
 
-/** Comparing so little takes no time that anybody would notice. Each table counts at least as a page. */
-const ARE_TINY = `SELECT sum(greatest(pg_table_size(to_regclass(name)), 8192)) <= pg_size_bytes('1 MB') FROM unnest($1::text[]) name`;
+/** Comparing so little takes no time that anybody would notice, even in the pause. */
+const TINY = { tables: 16, pages: 128 };
+
+/** The sender's count of pages may be old, and leaves out TOAST. */
+async function areTiny({ database, to }: Flow, proofs: readonly TableProof[]): Promise<boolean> {
+  if (proofs.length > TINY.tables || pagesOf(proofs) > TINY.pages) return false;
+  const sql = 'SELECT sum(pg_table_size(to_regclass(name))) / 8192 FROM unnest($1::text[]) name';
+  const names = proofs.map(({ table }) => table.name);
+  return Number(await to.value(database, sql, names)) <= TINY.pages;
+}
 
 /** If a swap can be neither seen nor ruled out, tiny tables lose their proofs, and others cause a warning. */
 async function cautiousProofs(flow: Flow, warn: ProofOptions['warn']): Promise<readonly TableProof[]> {
   const proofs = await proofsOf(flow);
-  // A proof of release 0.4.0 has no trace yet.
-  await serversOf(flow).cluster.rows(
-    flow.database,
-    `UPDATE ${OWN}.tables SET proof = stamp FROM unnest($1::text[]) stamp WHERE proof = split_part(stamp, ';', 1)`,
-    proofs.map(({ stamp }) => stamp),
-  );
   const unknown = proofs.filter(({ swap }) => swap === 'unknown');
   if (unknown.length === 0) return proofs;
-  const names = unknown.map(({ table }) => table.name);
-  if (await flow.to.value<boolean>(flow.database, ARE_TINY, names))
+  if (await areTiny(flow, unknown))
     return proofs.map((proof) => (proof.swap === 'unknown' ? { ...proof, restless: undefined } : proof));
-  await warn?.(
+  warn?.(
     `Warning: database ${flow.database}: the schemas of ${namesOf(unknown)} have changed since their comparison, and pgcm takes that for GRANTs. ` +
       `If they have swapped their names for a moment instead, rows may be in the wrong table. In that case, compare these tables with those on ${flow.from.title}, and keep that server until then`,
   );
@@ -125,7 +126,7 @@ export async function unwatchWrites({ database, to }: Flow): Promise<void> {
 interface ProofOptions {
   /** The tables to consider. The default is all. */
   readonly names?: readonly string[];
-  readonly warn?: (text: string) => Promise<void>;
+  readonly warn?: (text: string) => void;
 }
 
 /**
@@ -144,7 +145,14 @@ export async function proveTables(
       `UPDATE ${OWN}.tables SET proof = NULL WHERE relid IN (SELECT oid FROM ${TABLES} c) AND relid NOT IN ${WATCHED}`,
     );
   await watchWrites(flow);
-  const due = (await cautiousProofs(flow, warn)).filter(
+  const proofs = await cautiousProofs(flow, warn);
+  // A proof of release 0.4.0 has no trace yet.
+  await serversOf(flow).cluster.rows(
+    flow.database,
+    `UPDATE ${OWN}.tables SET proof = stamp FROM unnest($1::text[]) stamp WHERE proof = split_part(stamp, ';', 1)`,
+    proofs.map(({ stamp }) => stamp),
+  );
+  const due = proofs.filter(
     ({ table, restless }) => restless?.length !== 0 && (names?.includes(table.name) ?? true),
   );
   const total = pagesOf(due);
@@ -202,12 +210,12 @@ const takeLong = (proofs: readonly TableProof[]): boolean => pagesOf(proofs) > M
  * What is left to compare in the pause: rows that never stood still, and tables that were just truncated or rewritten.
  * @throws StaleComparison if that would take long
  */
-export async function unprovenRows(flow: Flow): Promise<readonly Unproven[]> {
+export async function unprovenRows(flow: Flow, warn?: ProofOptions['warn']): Promise<readonly Unproven[]> {
   const stale = (due: readonly TableProof[], cause: string): StaleComparison =>
     new StaleComparison(
       `database ${flow.database}: the comparison of ${namesOf(due)} is out of date after ${cause}`,
     );
-  const proofs = await proofsOf(flow);
+  const proofs = await cautiousProofs(flow, warn);
   const swapped = proofs.filter(({ swap }) => swap === 'likely');
   if (takeLong(swapped)) throw stale(swapped, 'changes to several schemas');
   const large = proofs.filter((proof) => proof.restless === undefined && takeLong([proof]));

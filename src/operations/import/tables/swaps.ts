@@ -1,5 +1,5 @@
 import { hasRecords } from '../records.js';
-import { NON_HOT_SCHEMA_UPDATES, SCHEMAS } from '../schema/catalog.js';
+import { SCHEMA_RENAMES, SCHEMAS, SERVER_VERSION } from '../schema/catalog.js';
 import { type Flow, OWN, serversOf } from '../servers.js';
 
 /**
@@ -8,20 +8,22 @@ import { type Flow, OWN, serversOf } from '../servers.js';
  * apart. Where they cannot, pgcm still sees a swap that lasts for some seconds.
  */
 
-/** An update that moves a row to another page is not HOT either. Only PostgreSQL 16 and later count those. */
-const RENAMES = `${NON_HOT_SCHEMA_UPDATES} - coalesce(
-  (SELECT (to_jsonb(s) ->> 'n_tup_newpage_upd')::int8 FROM pg_stat_all_tables s
-   WHERE relid = 'pg_namespace'::regclass AND current_setting('server_version_num')::int >= 160000),
-  CASE pg_relation_size('pg_namespace') WHEN current_setting('block_size')::int THEN 0 END)`;
+/** Two schemas need so many to swap their names, and to swap them back. */
+const FEWEST_RENAMES = 4;
 
 /** A crash resets all statistics, which shows in those of the archiver. */
 const COUNTED_SINCE = `extract(epoch FROM greatest((SELECT stats_reset FROM pg_stat_archiver),
   (SELECT pg_stat_get_db_stat_reset_time(oid) FROM pg_database WHERE datname = current_database())))`;
 
-/** Changes with what explains renames without a swap: a new schema, a new name, or a change to a schema without tables. */
-const BYSTANDERS = `(SELECT sum(hashtext(ROW(oid, nspname,
-    CASE WHEN oid NOT IN (SELECT relnamespace FROM pg_class WHERE relkind = 'r') THEN xmin END)::text))
-  FROM pg_namespace WHERE oid IN ${SCHEMAS})`;
+/**
+ * Changes with what explains the count without a swap: a schema that comes, goes or keeps a new name, or any change to one
+ * without tables. Before PostgreSQL 16, a VACUUM can also hide that pg_namespace has had a second page.
+ */
+const BYSTANDERS = `(SELECT ROW(
+    sum(hashtext(ROW(oid, nspname, CASE WHEN oid NOT IN (SELECT DISTINCT relnamespace FROM pg_class WHERE relkind = 'r') THEN xmin END)::text)),
+    pg_stat_get_tuples_deleted(tableoid),
+    CASE WHEN ${SERVER_VERSION} < 160000 THEN pg_stat_get_vacuum_count(tableoid) + pg_stat_get_autovacuum_count(tableoid) END)::text
+  FROM pg_namespace WHERE oid IN ${SCHEMAS} GROUP BY tableoid)`;
 
 const NAMING = 'md5(ROW(oid, nspname)::text)';
 
@@ -31,7 +33,7 @@ const NAMING = 'md5(ROW(oid, nspname)::text)';
  */
 export const withTraces = (tables: string): string => `(
   SELECT c.*, concat(';', naming, ';', version, ';', sum(version) OVER namesakes - version,
-    ';', (SELECT CASE WHEN renames IS NOT NULL THEN concat(renames, ';', ${COUNTED_SINCE}, ';', ${BYSTANDERS}) END FROM (SELECT ${RENAMES} OFFSET 0) r (renames))) AS trace
+    ';', (SELECT CASE WHEN renames IS NOT NULL THEN concat(renames, ';', ${COUNTED_SINCE}, ';', ${BYSTANDERS}) END FROM (SELECT ${SCHEMA_RENAMES} OFFSET 0) r (renames))) AS trace
   FROM ${tables} c JOIN (SELECT oid, ${NAMING}, xmin::text::int8 FROM pg_namespace) n (relnamespace, naming, version) USING (relnamespace)
   WINDOW namesakes AS (PARTITION BY relname))`;
 
@@ -59,7 +61,9 @@ export function swapBetween(earlier: string, later: string): 'none' | 'likely' |
   if (then.own === undefined || then.own === now.own || then.others === now.others) return 'none';
   if (now.countedSince === undefined || then.countedSince !== now.countedSince) return 'unknown';
   if (then.renames === now.renames) return 'none';
-  return then.bystanders === now.bystanders ? 'likely' : 'unknown';
+  return now.renames - then.renames >= FEWEST_RENAMES && then.bystanders === now.bystanders
+    ? 'likely'
+    : 'unknown';
 }
 
 /** Voids the proof of each table whose schema has another name right now. */
@@ -69,7 +73,7 @@ export async function voidRenamed(flow: Flow): Promise<void> {
   if (!(await hasRecords(cluster, database))) return;
   await cluster.rows(
     database,
-    `UPDATE ${OWN}.tables SET proof = NULL WHERE split_part(proof, ';', 2) <> ALL ($1)`,
+    `UPDATE ${OWN}.tables SET proof = NULL WHERE split_part(proof, ';', 2) NOT IN (SELECT unnest($1::text[]))`,
     ['', ...(await from.list(database, `SELECT ${NAMING} FROM pg_namespace`))],
   );
 }

@@ -35,7 +35,7 @@ test('a usage error prints one line to stderr and exits with status 2', () => {
     [['up', '--installed', '--empty'], /--installed and --empty exclude each other/],
     [['down', '--json'], /down has no option --json/],
     [['up', '--disks', 'slow'], /--disks: 'slow' is not keeping or losing/],
-    [['disk', 'pg01', 'slow'], /the state must be ok, slow TIME/],
+    [['disk', 'pg01', 'slow'], /the state must be ok, cloud, slow TIME/],
     [['disk', 'pg01', 'slow', '50'], /'50' is not a time/],
     [['disk', 'pg01', 'hang', '601s'], /at most 600s/],
     [['disk', 'pg01', 'fail', '--only', 'wal'], /--only: 'wal' is not data or state/],

@@ -192,6 +192,14 @@ describe("an application's daily work during an import", () => {
       assert.match(await pair.run('copy'), /^done/);
     });
 
+    it('finds them after a brief swap if the comparison takes only seconds', async () => {
+      await setPages(5_000);
+      assert.match(await pair.run('switch', 'dry-run'), /^done/);
+      pair.psql(`${SWAP}; INSERT INTO a.t VALUES (5); ${SWAP}`);
+      assert.match(await pair.run('switch'), /^refused.*a\.t differs/);
+      assert.match(await pair.run('copy'), /^done/);
+    });
+
     it('finds them after any swap if the tables are tiny', async () => {
       pair.psql('TRUNCATE b.t; ANALYZE a.t, b.t');
       const swap = (): void => pair.psql(`${SWAP}; INSERT INTO a.t VALUES (4); ${SWAP}`);

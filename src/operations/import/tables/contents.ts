@@ -106,7 +106,10 @@ export class RowsDiffer extends PgcmError {
   /** The message has no keys, because application hosts can read it. */
   constructor({ database, from, to }: Flow, { table, keys }: Unproven) {
     const extent = table.key.length === 0 ? '' : `, in at least ${keys.length} of its rows`;
-    const remedy = to.side === 'cluster' ? COPY_AGAIN : `Correct it on ${to.title}`;
+    const remedy =
+      to.side === 'cluster'
+        ? COPY_AGAIN
+        : `Save its rows on ${to.title}, which may be the right ones. Then correct it there`;
     // Each side computes such a column, so no copy brings a value that an earlier function or setting has produced.
     const stale =
       table.regenerating === null

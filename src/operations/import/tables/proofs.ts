@@ -75,23 +75,39 @@ const pagesOf = (proofs: readonly TableProof[]): number =>
 
 const namesOf = (proofs: readonly TableProof[]): string => some(proofs.map(({ table }) => table.name));
 
-/** Comparing so little takes no time that anybody would notice, even in the pause. */
-const TINY = { tables: 16, pages: 128 };
-
-/** The sender's count of pages may be old, and leaves out TOAST. */
-async function areTiny({ database, to }: Flow, proofs: readonly TableProof[]): Promise<boolean> {
-  if (proofs.length > TINY.tables || pagesOf(proofs) > TINY.pages) return false;
-  const sql = 'SELECT sum(pg_table_size(to_regclass(name))) / 8192 FROM unnest($1::text[]) name';
-  const names = proofs.map(({ table }) => table.name);
-  return Number(await to.value(database, sql, names)) <= TINY.pages;
+/** How much is compared again for a mere doubt. */
+interface Allowance {
+  readonly tables: number;
+  readonly pages: number;
 }
 
-/** If a swap can be neither seen nor ruled out, tiny tables lose their proofs, and others cause a warning. */
-async function cautiousProofs(flow: Flow, warn: ProofOptions['warn']): Promise<readonly TableProof[]> {
+/** This takes seconds. */
+const WHILE_CLIENTS_WORK: Allowance = { tables: 200, pages: 16_384 };
+/** This takes milliseconds. */
+const IN_PAUSE: Allowance = { tables: 16, pages: 128 };
+
+/** The sender's count of pages may be old, and leaves out TOAST. */
+async function fitInto(
+  allowance: Allowance,
+  { database, to }: Flow,
+  proofs: readonly TableProof[],
+): Promise<boolean> {
+  if (proofs.length > allowance.tables || pagesOf(proofs) > allowance.pages) return false;
+  const sql = 'SELECT sum(pg_table_size(to_regclass(name))) / 8192 FROM unnest($1::text[]) name';
+  const names = proofs.map(({ table }) => table.name);
+  return Number(await to.value(database, sql, names)) <= allowance.pages;
+}
+
+/** If a swap can be neither seen nor ruled out, small tables lose their proofs, and others cause a warning. */
+async function cautiousProofs(
+  flow: Flow,
+  allowance: Allowance,
+  warn: ProofOptions['warn'],
+): Promise<readonly TableProof[]> {
   const proofs = await proofsOf(flow);
   const unknown = proofs.filter(({ swap }) => swap === 'unknown');
   if (unknown.length === 0) return proofs;
-  if (await areTiny(flow, unknown))
+  if (await fitInto(allowance, flow, unknown))
     return proofs.map((proof) => (proof.swap === 'unknown' ? { ...proof, restless: undefined } : proof));
   warn?.(
     `Warning: database ${flow.database}: the schemas of ${namesOf(unknown)} have changed since their comparison, and pgcm takes that for GRANTs. ` +
@@ -145,7 +161,7 @@ export async function proveTables(
       `UPDATE ${OWN}.tables SET proof = NULL WHERE relid IN (SELECT oid FROM ${TABLES} c) AND relid NOT IN ${WATCHED}`,
     );
   await watchWrites(flow);
-  const proofs = await cautiousProofs(flow, warn);
+  const proofs = await cautiousProofs(flow, WHILE_CLIENTS_WORK, warn);
   // A proof of release 0.4.0 has no trace yet.
   await serversOf(flow).cluster.rows(
     flow.database,
@@ -215,7 +231,7 @@ export async function unprovenRows(flow: Flow, warn?: ProofOptions['warn']): Pro
     new StaleComparison(
       `database ${flow.database}: the comparison of ${namesOf(due)} is out of date after ${cause}`,
     );
-  const proofs = await cautiousProofs(flow, warn);
+  const proofs = await cautiousProofs(flow, IN_PAUSE, warn);
   const swapped = proofs.filter(({ swap }) => swap === 'likely');
   if (takeLong(swapped)) throw stale(swapped, 'changes to several schemas');
   const large = proofs.filter((proof) => proof.restless === undefined && takeLong([proof]));

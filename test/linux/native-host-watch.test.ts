@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { createServer, Socket, type AddressInfo, type Server } from 'node:net';
 import { afterEach, beforeEach, describe, it, mock } from 'node:test';
 import { HostWatch } from '../../src/member/observe/host-watch.js';
@@ -53,6 +55,43 @@ describe('watching the host of the primary', () => {
     watch.watch(undefined);
     assert.ok(!watch.isQuiet);
     assert.equal(watch.state, 'unknown');
+  });
+
+  it('does not fill the queue of a program that is too slow to accept, which would silence its host', async (t) => {
+    const script = `const server = require('net').createServer().listen(0, '127.0.0.1', () => {
+      require('fs').writeSync(1, String(server.address().port));
+      process.kill(process.pid, 'SIGSTOP');
+    })`;
+    const child = spawn(process.execPath, ['-e', script], { stdio: ['ignore', 'pipe', 'ignore'] });
+    t.after(() => child.kill('SIGKILL'));
+    const target = { host: '127.0.0.1', port: Number(await once(child.stdout, 'data')) };
+    child.unref();
+    const second = new HostWatch(300, () => undefined, () => undefined); // oxfmt-ignore
+    running = Promise.all([running, second.run(stop.signal)]).then(() => undefined);
+    const others = [target, { host: '127.0.0.1', port }];
+    for (const one of [watch, second]) {
+      one.network = { others: () => others, etcdHeardAt: () => performance.now(), answerTime: () => 0 };
+      one.watch(target);
+    }
+    for (let round = 0; round < 120; round += 1) {
+      // A stall of this process does not empty that queue.
+      if (round % 20 === 0) blockFor(1_000);
+      await sleep(500, stop.signal);
+      assert.deepEqual([watch.state, second.state], ['answers', 'answers']);
+    }
+    child.ref();
+    child.kill('SIGKILL');
+    await once(child, 'exit');
+    await sleep(300, stop.signal);
+    assert.equal(watch.state, 'refuses');
+  });
+
+  it('finds a host silent in time, however long it has answered', async () => {
+    watch.watch({ host: '127.0.0.1', port });
+    await sleep(40_000, stop.signal);
+    loseAllPackets();
+    await sleep(500, stop.signal);
+    assert.equal(watch.state, 'silent');
   });
 
   it('resets the state of the host to "unknown" after the local pgcm process was frozen', async () => {

@@ -5,6 +5,7 @@ import { sleep } from '../../util/time/deadline.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { untilBeat } from '../../util/time/beat.js';
+import { QueuedProbes } from './queued-probes.js';
 
 /** A remote host, and the TCP port that pgcm connects to in order to check that the host is alive. */
 export interface WatchedHost {
@@ -64,8 +65,8 @@ const ATTEMPT_TIMEOUT: Milliseconds = 2_000;
 
 /**
  * Monitors another host by repeatedly connecting to one of its TCP ports. The kernel of that host answers, even if its
- * programs are busy. So silence means that the host or the network is down. Connection attempts overlap, so that one
- * lost packet does not make the host look dead.
+ * programs are busy (but see `QueuedProbes`). So silence means that the host or the network is down. Connection attempts
+ * overlap, so that one lost packet does not make the host look dead.
  *
  * Silence counts only while this host reaches some other host. Otherwise the fault may be its own, or the switch's.
  */
@@ -76,6 +77,7 @@ export class HostWatch {
   readonly #onChange: () => void;
   readonly #onFrozen: (span: Milliseconds) => void;
   readonly #open = new Set<Socket>();
+  readonly #queued = new QueuedProbes();
   readonly #hasTarget = new WakeUp();
   #target: WatchedHost | undefined;
   #state: HostState = 'unknown';
@@ -129,6 +131,7 @@ export class HostWatch {
     if (target?.host === this.#target?.host && target?.port === this.#target?.port) return;
     this.#target = target;
     this.#hasTarget.now();
+    this.#queued.forget();
     this.#forgetAll();
   }
 
@@ -141,6 +144,7 @@ export class HostWatch {
       if (this.#target !== undefined) this.#look(this.#target, now, now - last);
       last = now;
     }
+    this.#queued.forget();
     this.#forgetAll();
   }
 
@@ -151,6 +155,11 @@ export class HostWatch {
   }
 
   #look(target: WatchedHost, now: Milliseconds, elapsed: Milliseconds): void {
+    if (this.#queued.hasFilledShare(() => this.network?.others().length ?? 1)) {
+      this.#contactAt = now;
+      this.#onAnswer('answers', now);
+      return;
+    }
     const unheard = now - this.#heardAt;
     const quiet = Math.max(2 * INTERVAL, QUIET_FRACTION * this.silence);
     const limit = Math.max(this.silence, quiet + (this.network?.answerTime() ?? 0));
@@ -204,7 +213,8 @@ export class HostWatch {
     };
     socket.once('connect', () => {
       heard('answers');
-      socket.destroy();
+      if (this.#open.delete(socket) && onAnswer !== undefined) this.#queued.close(socket);
+      else socket.destroy();
     });
     socket.once('error', (error: NodeJS.ErrnoException) => {
       // Only these two errors prove that the watched host is up. All other errors come from the local host or from a

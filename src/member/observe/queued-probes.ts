@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import type { Milliseconds } from '../../domain/time.js';
 
-/** How many probes of all members may wait in a port's queue. It has 511 places, and callers need some too. */
+/** How many probes of all members may wait in a port's queue. Callers need places too, and 0.4.0 has only 511. */
 const QUEUE_PLACES = 300;
 
 /** Following one probe in this many is exact enough, and costs an idle member next to nothing. */

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
+import { isReportedUp } from '../../src/domain/cluster/published-topology.js';
 import type { Topology } from '../../src/domain/cluster/topology.js';
 import type { PostgresInspection, WalSender } from '../../src/domain/checks/inspection.js';
 import type { WantedRoute } from '../../src/member/publish/decision.js';
@@ -116,6 +117,63 @@ describe('the publisher of the topology', () => {
       members: members.map((one) => ({ ...one, online: one.name !== 'pg03' })),
     });
     await eventually(() => topologies.current?.members[2]?.up === false);
+  });
+
+  describe('on a standby, once the primary counts as lost', () => {
+    const isUpAfter = async (online: boolean, syncState: 'sync' | 'unknown', isNative = true) => {
+      const members = [member('pg01', { role: 'unknown', online }), member('pg02', { syncState })];
+      for (let looks = 0; looks < 10; looks += 1) {
+        see(none, { ...healthyTopology(), members, ...(isNative && { silenceTimeout: 500 }) });
+        await new Promise((resolve) => setTimeout(resolve, 500));
+      }
+      assert.equal(topologies.current?.primary.state, 'lost');
+      return isReportedUp(topologies.current);
+    };
+    beforeEach(async () => {
+      local = 'pg02';
+      topologies.put(topologyOf('pg01'));
+      see(primary('pg01'));
+      await stays(() => writes === 0, 50);
+    });
+
+    it('tells the proxies that a primary without a report works, for as long as a standby streams', async () => {
+      assert.equal(await isUpAfter(false, 'sync'), true);
+      assert.equal(await isUpAfter(false, 'unknown'), false);
+      assert.equal(await isUpAfter(false, 'sync'), true);
+      assert.equal(writes, 3);
+    });
+
+    it('lets a primary that reports its own loss outweigh the streams', async () => {
+      assert.deepEqual(
+        [await isUpAfter(true, 'sync'), await isUpAfter(true, 'unknown'), writes],
+        [false, false, 1],
+      );
+    });
+
+    it('notices a report that returns, and does not say that this member is the primary', async () => {
+      assert.deepEqual([await isUpAfter(false, 'sync'), await isUpAfter(true, 'sync')], [true, false]);
+    });
+
+    it('keeps the timeline and the roles when the last stream ends', async () => {
+      await isUpAfter(false, 'sync');
+      const members = [
+        member('pg01', { role: 'unknown', online: false }),
+        member('pg02', { role: 'stopped' }),
+      ];
+      const data = { systemIdentifier: identifier, timeline: 2 };
+      await eventually(() => {
+        see(none, { ...healthyTopology(), members, data, silenceTimeout: 500 });
+        return !isReportedUp(topologies.current);
+      });
+      assert.deepEqual([topologies.current?.timeline, topologies.current?.members[1]?.role], [1, 'standby']);
+    });
+
+    it('does not count the streams that another cluster manager reports', async () => {
+      assert.deepEqual(
+        [await isUpAfter(false, 'sync', false), await isUpAfter(false, 'unknown', false), writes],
+        [false, false, 1],
+      );
+    });
   });
 
   it('after a promotion, writes topology and route in one etcd transaction', async () => {

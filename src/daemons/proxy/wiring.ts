@@ -6,6 +6,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { proxyRegistration } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
 import { proxyDaemon, type ProxyDaemon, type ProxyParts } from './daemon.js';
+import { isReportedUp } from '../../domain/cluster/published-topology.js';
 import { PatientProbe } from '../../proxy/holding/patient-probe.js';
 import { HEALTH_POLL_INTERVAL } from '../../proxy/proxy-answers.js';
 import { choosingEtcdMember } from './etcd-choice.js';
@@ -72,8 +73,7 @@ export function wireProxy(config: ConfigOf<'proxy'>, adapters: ProxyAdapters): W
     postgres: primaryProbe,
     host: probeHost,
     silence,
-    // Only a native cluster has a silence-timeout. Other cluster managers notice a hang too late for a hold.
-    isReportedUp: (): boolean => silence() > 0 && daemon.topology.value?.primary.state === 'up',
+    isReportedUp: (): boolean => isReportedUp(daemon.topology.value),
     port: config['probe-port'],
     // Database hosts usually run etcd, so their firewalls admit the proxies on its port.
     otherPorts: config['etcd-endpoints'].flatMap(

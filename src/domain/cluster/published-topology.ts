@@ -38,3 +38,15 @@ export interface PublishedMember {
 export function replayLagOf({ lag, replay }: PublishedMember, timeline: number): number | undefined {
   return replay?.timeline === timeline ? replay.lag : lag;
 }
+
+/**
+ * Whether the members of a native cluster say that the primary works. On an overloaded host, pgcm falls silent long
+ * before PostgreSQL does, and then the standbys' streams tell. Other cluster managers notice a hang too late.
+ */
+export function isReportedUp(topology: PublishedTopology | undefined): boolean {
+  if (topology?.silenceTimeout === undefined) return false;
+  const { primary, members } = topology;
+  const isSilent = members.some(({ name, up }) => name === primary.name && !up);
+  const hasStream = members.some(({ role, syncState }) => role === 'standby' && syncState !== 'unknown');
+  return primary.state === 'up' || (isSilent && hasStream);
+}

@@ -14,7 +14,7 @@ import { WakeUp } from '../../util/tasks/wake-up.js';
 import type { ClusterWatch } from '../observe/cluster-watch.js';
 import { PRIMARY_HEAD_START, type RouteDecision, type WantedRoute } from './decision.js';
 import type { RouteWriter } from './publisher.js';
-import { compareTopologies, viewOf } from './topology-view.js';
+import { compareTopologies, correctedLoss, viewOf } from './topology-view.js';
 
 export interface TopologyPublisherOptions {
   readonly topologies: TopologyStore;
@@ -146,7 +146,9 @@ export class TopologyPublisher implements Service, RouteWriter {
     if (wanted.kind === 'primary') this.#lastPrimary = wanted.name;
     const isHere = wanted.kind === 'primary' && wanted.name === local;
     const isOurs = isHere || (isRemote && wanted.kind === 'primary');
-    if (!isOurs && !this.#differsForLong(wanted)) return undefined;
+    const correction = wanted.kind === 'keep' ? correctedLoss(this.#published, topology) : undefined;
+    if (!isOurs && !this.#differsForLong(wanted, correction !== undefined)) return undefined;
+    if (correction !== undefined) return this.#publish(correction, log, signal);
     const senders = isHere ? await postgres.senders(signal) : [];
     const view = await this.#view(topology, wanted, senders, signal);
     if (view === undefined) return undefined;
@@ -203,12 +205,12 @@ export class TopologyPublisher implements Service, RouteWriter {
    * Whether the topology in etcd has been wrong about the primary for so long that this process has to step in.
    * Normally, `pgcm supervise` on the primary corrects the topology first.
    */
-  #differsForLong(wanted: WantedRoute): boolean {
+  #differsForLong(wanted: WantedRoute, needsCorrection: boolean): boolean {
     const published = this.#published?.primary;
     const name = wanted.kind === 'primary' ? wanted.name : undefined;
     const right =
       name === undefined ? published?.state !== 'up' : published?.state === 'up' && published.name === name;
-    if (right) {
+    if (right && !needsCorrection) {
       this.#differsSince = undefined;
       return false;
     }

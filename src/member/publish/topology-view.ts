@@ -1,6 +1,10 @@
 import type { Topology } from '../../domain/cluster/topology.js';
 import type { WalSender } from '../../domain/checks/inspection.js';
-import type { PublishedMember, PublishedTopology } from '../../domain/cluster/published-topology.js';
+import {
+  isReportedUp,
+  type PublishedMember,
+  type PublishedTopology,
+} from '../../domain/cluster/published-topology.js';
 
 /** The input of `viewOf`, which builds the topology (the state of all members) that pgcm publishes in etcd. */
 export interface ViewParts {
@@ -65,6 +69,26 @@ function viewOfMember(
     up: online && !unclean,
     ...(isClosed ? { closed: true } : draining === true && !isPrimary ? { draining } : {}),
   };
+}
+
+/**
+ * Keeps `isReportedUp` true to the facts while the primary counts as lost. Nothing else changes: readers keep their
+ * standbys, and with its old timeline, the result cannot replace a successor's topology.
+ * @returns undefined if `published` needs no correction
+ */
+export function correctedLoss(
+  published: PublishedTopology | undefined,
+  topology: Topology,
+): PublishedTopology | undefined {
+  if (published?.primary.state !== 'lost') return undefined;
+  const members = published.members.map((member): PublishedMember => {
+    const now = topology.members.find(({ name }) => name === member.name);
+    return member.name === published.primary.name
+      ? { ...member, up: now?.online === true }
+      : { ...member, syncState: now?.role === 'standby' ? now.syncState : 'unknown' };
+  });
+  const corrected = { ...published, members };
+  return isReportedUp(corrected) === isReportedUp(published) ? undefined : corrected;
 }
 
 const MEGABYTE = 1_048_576;

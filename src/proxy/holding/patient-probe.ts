@@ -30,7 +30,7 @@ export interface PatientProbeOptions {
   readonly otherPorts: readonly number[];
   /** The cluster's silence-timeout, if it has one. */
   readonly silence?: () => Milliseconds | undefined;
-  /** Whether the primary's own member, which can tell a lock or overload from a hang, says that it works. */
+  /** Whether the members, which can tell a lock or overload from a hang, say that the primary works. */
   readonly isReportedUp?: () => boolean;
 }
 

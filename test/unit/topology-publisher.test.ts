@@ -154,8 +154,9 @@ describe('the publisher of the topology', () => {
       assert.deepEqual([await isUpAfter(false, 'sync'), await isUpAfter(true, 'sync')], [true, false]);
     });
 
-    it('keeps the timeline and the roles when the last stream ends', async () => {
+    it('keeps the timeline and the members when the last stream ends', async () => {
       await isUpAfter(false, 'sync');
+      const before = topologies.current?.members;
       const members = [
         member('pg01', { role: 'unknown', online: false }),
         member('pg02', { role: 'stopped' }),
@@ -165,7 +166,7 @@ describe('the publisher of the topology', () => {
         see(none, { ...healthyTopology(), members, data, silenceTimeout: 500 });
         return !isReportedUp(topologies.current);
       });
-      assert.deepEqual([topologies.current?.timeline, topologies.current?.members[1]?.role], [1, 'standby']);
+      assert.deepEqual([topologies.current?.timeline, topologies.current?.members], [1, before]);
     });
 
     it('does not count the streams that another cluster manager reports', async () => {
@@ -174,6 +175,29 @@ describe('the publisher of the topology', () => {
         [false, false, 1],
       );
     });
+  });
+
+  it('corrects a loss soon, also if it began before this process did', async () => {
+    local = 'pg02';
+    const lost = { ...topologyOf('pg01').primary, state: 'lost' as const };
+    topologies.put({
+      ...topologyOf('pg01'),
+      primary: lost,
+      silenceTimeout: 500,
+      unreportedSince: lost.since,
+    });
+    const began = performance.now();
+    await eventually(() => {
+      see(none, { ...healthyTopology(), silenceTimeout: 500 });
+      return !isReportedUp(topologies.current);
+    });
+    assert.ok(writes === 1 && performance.now() - began < 2_000);
+  });
+
+  it('ignores the mark of an earlier loss, which an earlier release has kept', () => {
+    const lost = { ...topologyOf('pg01').primary, state: 'lost' as const };
+    const unreportedSince = new Date(Date.parse(lost.since) - 1).toISOString();
+    assert.ok(!isReportedUp({ ...topologyOf('pg01'), primary: lost, silenceTimeout: 500, unreportedSince }));
   });
 
   it('after a promotion, writes topology and route in one etcd transaction', async () => {

@@ -9,6 +9,11 @@ export interface PublishedTopology {
   readonly members: readonly PublishedMember[];
   /** Whether there is a working primary, and since when (RFC 3339). */
   readonly primary: { readonly state: 'up' | 'lost'; readonly name: string; readonly since: string };
+  /**
+   * Equals `primary.since` while the primary counts as lost only because its pgcm is silent, and a standby still
+   * streams. A flag would not do: an earlier release would keep it forever.
+   */
+  readonly unreportedSince?: string | undefined;
   /** The longest time that the cluster manager needs to replace a lost primary, if known. */
   readonly replacedWithin?: Milliseconds | undefined;
   /** The `silence-timeout` that is in force. Only the native cluster manager has one. */
@@ -45,8 +50,5 @@ export function replayLagOf({ lag, replay }: PublishedMember, timeline: number):
  */
 export function isReportedUp(topology: PublishedTopology | undefined): boolean {
   if (topology?.silenceTimeout === undefined) return false;
-  const { primary, members } = topology;
-  const isSilent = members.some(({ name, up }) => name === primary.name && !up);
-  const hasStream = members.some(({ role, syncState }) => role === 'standby' && syncState !== 'unknown');
-  return primary.state === 'up' || (isSilent && hasStream);
+  return topology.primary.state === 'up' || topology.unreportedSince === topology.primary.since;
 }

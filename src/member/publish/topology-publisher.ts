@@ -215,7 +215,7 @@ export class TopologyPublisher implements Service, RouteWriter {
       return false;
     }
     this.#differsSince ??= monotonic();
-    const isNew = name === undefined && published?.name !== this.#lastPrimary;
+    const isNew = !needsCorrection && name === undefined && published?.name !== this.#lastPrimary;
     return monotonic() - this.#differsSince >= (isNew ? NEW_PRIMARY_WAIT : PRIMARY_HEAD_START);
   }
 

@@ -26,6 +26,7 @@ export function viewOf(parts: ViewParts): PublishedTopology {
   const state = primary === undefined ? 'lost' : 'up';
   const name = primary ?? previous?.primary.name ?? '';
   const same = previous?.primary.state === state && previous.primary.name === name;
+  const since = same ? previous.primary.since : now;
   // Each host may have its own value. The primary's stays in force while the primary is silent.
   const silenceTimeout =
     (primary === undefined ? previous?.silenceTimeout : undefined) ?? topology.silenceTimeout;
@@ -34,7 +35,8 @@ export function viewOf(parts: ViewParts): PublishedTopology {
     timeline,
     ...(topology.data?.generation === undefined ? {} : { generation: topology.data.generation }),
     members: topology.members.map((member) => viewOfMember(member, parts)),
-    primary: { state, name, since: same ? previous.primary.since : now },
+    primary: { state, name, since },
+    ...(state === 'lost' && isOnlyUnreported(name, topology) && { unreportedSince: since }),
     ...(topology.replacedWithin === undefined ? {} : { replacedWithin: topology.replacedWithin }),
     ...(silenceTimeout === undefined ? {} : { silenceTimeout }),
   };
@@ -81,14 +83,17 @@ export function correctedLoss(
   topology: Topology,
 ): PublishedTopology | undefined {
   if (published?.primary.state !== 'lost') return undefined;
-  const members = published.members.map((member): PublishedMember => {
-    const now = topology.members.find(({ name }) => name === member.name);
-    return member.name === published.primary.name
-      ? { ...member, up: now?.online === true }
-      : { ...member, syncState: now?.role === 'standby' ? now.syncState : 'unknown' };
-  });
-  const corrected = { ...published, members };
+  const { name, since } = published.primary;
+  const corrected = { ...published, unreportedSince: isOnlyUnreported(name, topology) ? since : undefined };
   return isReportedUp(corrected) === isReportedUp(published) ? undefined : corrected;
+}
+
+function isOnlyUnreported(primary: string, { members, silenceTimeout }: Topology): boolean {
+  return (
+    silenceTimeout !== undefined &&
+    members.some(({ name, online }) => name === primary && !online) &&
+    members.some(({ role, syncState }) => role === 'standby' && syncState !== 'unknown')
+  );
 }
 
 const MEGABYTE = 1_048_576;

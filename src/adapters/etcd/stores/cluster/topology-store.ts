@@ -86,6 +86,9 @@ export const topology = new StoredRecord(
         name: text(256, 'The name of the primary. If the primary is lost, the name of the last primary.'),
         since: date('The time at which the field `state` last changed.'),
       }).meta({ description: 'The primary.' }),
+      unreported_since: date(
+        'Set in a native cluster while pgcm on the "lost" primary is silent, but a standby still streams. Outdated unless it equals `primary.since`.',
+      ).optional(),
       replaced_within_ms: duration(
         'The maximum time that the cluster manager needs to replace a lost primary. Omitted if unknown.',
       ).optional(),
@@ -93,6 +96,7 @@ export const topology = new StoredRecord(
         'The `silence-timeout` that proxies obey. Omitted unless the cluster manager is native.',
       ).optional(),
     }),
+    'unreportedSince',
     'replacedWithin',
     'silenceTimeout',
     'generation',

@@ -5,7 +5,7 @@ import { sleep } from '../../util/time/deadline.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { untilBeat } from '../../util/time/beat.js';
-import { QueuedProbes } from './queued-probes.js';
+import { QueuedProbes } from '../../util/net/queued-probes.js';
 
 /** A remote host, and the TCP port that pgcm connects to in order to check that the host is alive. */
 export interface WatchedHost {

@@ -75,7 +75,7 @@ function viewOfMember(
 
 /**
  * Keeps `isReportedUp` true to the facts while the primary counts as lost. Nothing else changes: readers keep their
- * standbys, and with its old timeline, the result cannot replace a successor's topology.
+ * standbys, and the result cannot replace the topology of a later timeline.
  * @returns undefined if `published` needs no correction
  */
 export function correctedLoss(

@@ -7,6 +7,8 @@ import type { Host, Listener, Process, World } from './world.js';
 
 /** The pauses before TCP repeats a packet. */
 const REPEAT = { min: 200, max: 3_200, syn: 1_000 };
+/** As Node.js sets them. */
+const KEEPALIVE = { interval: 1_000, count: 10 };
 const HUNG_UP = new PgcmError('aborted', 'the caller has hung up');
 
 function latency(world: World, from: Host, to: Host): number {
@@ -200,19 +202,40 @@ export function socketsOf(world: World): new () => EventEmitter {
     readonly #client = world.current;
     #timeout: Timer | undefined;
     #isDestroyed = false;
+    #server: Process | undefined;
 
     connect(target: { readonly host: string; readonly port: number }): void {
       const [from, to] = [this.#client.host, hostAt(world, target.host)];
       world.fate.after(2 * latency(world, from, to), () => {
         if (this.#isDestroyed || this.#client.state === 'dead') return;
         if (!from.reaches(to)) return void world.fate.after(REPEAT.syn, () => this.connect(target));
-        const listens = to.listeners.has(target.port);
-        this.#client.receive(() => this.#onAnswer(listens));
+        this.#server = to.listeners.get(target.port)?.process;
+        this.#client.receive(() => this.#onAnswer());
       });
     }
 
-    setTimeout(ms: number, work: () => void): void {
-      this.#timeout = this.#client.after(ms, work);
+    setTimeout(ms: number, work: () => void): this {
+      this.#timeout?.cancel();
+      if (ms > 0) this.#timeout = this.#client.after(ms, work);
+      return this;
+    }
+
+    setKeepAlive(isOn: boolean, delay: number): this {
+      if (isOn) world.fate.after(delay, () => this.#keepAlive(0));
+      return this;
+    }
+
+    resume(): this {
+      return this;
+    }
+
+    /** The server closes its side as soon as its process runs. */
+    end(): void {
+      world.fate.after(1, () =>
+        this.#server?.receive(() => {
+          if (this.#reachesServer) this.#onClosed();
+        }),
+      );
     }
 
     destroy(): void {
@@ -222,9 +245,24 @@ export function socketsOf(world: World): new () => EventEmitter {
       this.emit('close');
     }
 
-    #onAnswer(listens: boolean): void {
+    get #reachesServer(): boolean {
+      return this.#server !== undefined && this.#client.host.reaches(this.#server.host);
+    }
+
+    #keepAlive(unanswered: number): void {
+      if (this.#isDestroyed || this.#client.state === 'dead') return;
+      const isAnswered = this.#reachesServer;
+      if (isAnswered ? this.#server?.state !== 'frozen' : unanswered === KEEPALIVE.count) this.#onClosed();
+      else world.fate.after(KEEPALIVE.interval, () => this.#keepAlive(isAnswered ? 0 : unanswered + 1));
+    }
+
+    #onClosed(): void {
+      this.#client.receive(() => this.destroy());
+    }
+
+    #onAnswer(): void {
       if (this.#isDestroyed) return;
-      if (listens) return void this.emit('connect');
+      if (this.#server !== undefined) return void this.emit('connect');
       this.emit('error', Object.assign(new Error('connection refused'), { code: 'ECONNREFUSED' }));
       this.destroy();
     }

@@ -40,7 +40,10 @@ elif bool(shared.pop('pause', None)) != (action == 'pause'):
     if action == 'pause':
         shared['pause'] = True
     if not dcs.set_config_value(json.dumps(shared, separators=(',', ':')), cluster.config[0]):
-        sys.exit('the configuration in the DCS was not changed. Run this command again')
+        # Another host may have made the same change.
+        now = dcs.get_cluster().config
+        if not now or bool(now.data.get('pause')) != (action == 'pause'):
+            sys.exit('the configuration in the DCS was not changed. Run this command again')
 sys.stdout.flush()
 os._exit(0)
 `;

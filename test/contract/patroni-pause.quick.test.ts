@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { promisify } from 'node:util';
 import type { ManagerHost } from '../../src/domain/move/former-manager.js';
 import { formerPatroni } from '../../src/managers/patroni/former.js';
 import { EtcdServers } from './etcd-server.js';
@@ -18,8 +19,11 @@ function overtakenBy(rival: object): ManagerHost {
     `Etcd3.set_config_value = lambda dcs, *args: write(dcs, '${JSON.stringify(rival)}') and write(dcs, *args)`,
   ].join('\n');
   return {
-    run: async (program, [, script], { input }) =>
-      execFileSync(program, ['-c', `${hook}\n${script}`], { input, encoding: 'utf8', stdio: 'pipe' }),
+    run: async (program, [, script], { input }) => {
+      const running = promisify(execFile)(program, ['-c', `${hook}\n${script}`]);
+      running.child.stdin?.end(input);
+      return (await running).stdout;
+    },
     read: () => assert.fail(),
   };
 }

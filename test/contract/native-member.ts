@@ -216,13 +216,22 @@ exec ${binaries}/postgres "$@"`;
     return findProcesses(this.data);
   }
 
-  /** Freezes this member's pgcm and PostgreSQL. @returns a function that lets them continue */
-  async freeze(): Promise<() => void> {
+  /** Freezes this member's pgcm. @returns a function that lets it continue */
+  freezePgcm(): () => void {
     const daemons = this.#supervise?.pids ?? [];
     for (const pid of daemons) freezeProcess(pid);
+    return () => daemons.forEach((pid) => sendSignal(pid, 'SIGCONT'));
+  }
+
+  /** Freezes this member's pgcm and PostgreSQL. @returns a function that lets them continue */
+  async freeze(): Promise<() => void> {
+    const thawPgcm = this.freezePgcm();
     const servers = (await this.processes()).map(({ pid }) => pid);
     for (const pid of servers) sendSignal(pid, 'SIGSTOP');
-    return () => [...daemons, ...servers].forEach((pid) => sendSignal(pid, 'SIGCONT'));
+    return () => {
+      thawPgcm();
+      for (const pid of servers) sendSignal(pid, 'SIGCONT');
+    };
   }
 
   client(timeout = 10_000): Client {

@@ -68,9 +68,15 @@ describe('watching the host of the primary', () => {
     child.unref();
     const second = new HostWatch(300, () => undefined, () => undefined); // oxfmt-ignore
     running = Promise.all([running, second.run(stop.signal)]).then(() => undefined);
-    const others = [target, { host: '127.0.0.1', port }];
+    // Three of them run only etcd, and make no probes.
+    const others = [target, ...Array.from({ length: 4 }, () => ({ host: '127.0.0.1', port }))];
     for (const one of [watch, second]) {
-      one.network = { others: () => others, etcdHeardAt: () => performance.now(), answerTime: () => 0 };
+      one.network = {
+        others: () => others,
+        standbys: () => 2,
+        etcdHeardAt: () => performance.now(),
+        answerTime: () => 0,
+      };
       one.watch(target);
     }
     for (let round = 0; round < 120; round += 1) {
@@ -78,12 +84,14 @@ describe('watching the host of the primary', () => {
       if (round % 20 === 0) blockFor(1_000);
       await sleep(500, stop.signal);
       assert.deepEqual([watch.state, second.state], ['answers', 'answers']);
+      if (round < 24) assert.equal(watch.isStuck, false);
     }
+    assert.equal(watch.isStuck, true);
     child.ref();
     child.kill('SIGKILL');
     await once(child, 'exit');
     await sleep(300, stop.signal);
-    assert.equal(watch.state, 'refuses');
+    assert.deepEqual([watch.state, watch.isStuck], ['refuses', false]);
   });
 
   it('finds a host silent in time, however long it has answered', async () => {
@@ -129,6 +137,7 @@ describe('a silent primary, and the own network', () => {
           flushes.map((usual) => ({ name: '', disks: [{ path: '/', peak: 0, holds: ['etcd'], usual }] })),
         ),
       others: () => ['primary', 'witness'].map((host) => ({ host, port: 1 })),
+      standbys: () => 1,
       etcdHeardAt: () => (reaches('etcd', time()) ? performance.now() : began),
     };
     watch.watch({ host: 'primary', port: 1 });

@@ -57,6 +57,7 @@ class Host {
   isAnswered = false;
   hang = 10_000;
   presentFor = Infinity;
+  isStuck = false;
   silence = 500;
   comparison: Comparison = { kind: 'fits' };
   replay: Comparison = { kind: 'fits' };
@@ -127,6 +128,9 @@ class Host {
         watch: () => undefined,
         get presentFor(): number {
           return host().presentFor;
+        },
+        get isStuck(): boolean {
+          return host().isStuck;
         },
         get silence(): number {
           return host().silence;
@@ -413,6 +417,23 @@ describe('how a member judges the cluster state and chooses its next action', ()
       host.hang = 10_000;
       await new Promise((resolve) => host.postgres.close(resolve));
       assert.equal(await host.decides(), 'lost');
+    });
+
+    it('if pgcm is stuck on the primary, only new WAL shows that PostgreSQL works', async () => {
+      host.tells({ reports: [] });
+      const decidesLater = (position: bigint) => {
+        host.role = { ...standby, position };
+        blockFor(6_000);
+        return host.decides();
+      };
+      for (const position of [0x200n, 0x200n, 0x200n]) assert.equal(await decidesLater(position), 'standby');
+      host.isStuck = true;
+      for (const position of [0x200n, 0x300n, 0x300n]) assert.equal(await decidesLater(position), 'standby');
+      host.silence = 10_000;
+      assert.equal(await decidesLater(0x300n), 'standby');
+      host.silence = 500;
+      assert.equal(await host.decides(), 'lost');
+      assert.match(host.observer.loss.why, /its pgcm did not answer, and it sent no new WAL/);
     });
 
     it('a primary whose report expired during a pause gets hang-timeout from its return', async () => {

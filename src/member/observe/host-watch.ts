@@ -17,6 +17,8 @@ export interface WatchedHost {
 export interface OwnNetwork {
   /** The cluster's hosts, except this one. */
   others(): readonly WatchedHost[];
+  /** How many members probe the primary. */
+  standbys(): number;
   etcdHeardAt(): Milliseconds | undefined;
   /** How long the primary needs to answer through etcd, once its host is quiet. */
   answerTime(): Milliseconds;
@@ -112,6 +114,11 @@ export class HostWatch {
     return this.#isQuiet;
   }
 
+  /** Whether only the host's kernel answers: the program behind the port has accepted no probe for many seconds. */
+  get isStuck(): boolean {
+    return this.#queued.hasFilledShare(this.network?.standbys() ?? 1);
+  }
+
   get heardAt(): Milliseconds {
     return this.#heardAt;
   }
@@ -155,7 +162,7 @@ export class HostWatch {
   }
 
   #look(target: WatchedHost, now: Milliseconds, elapsed: Milliseconds): void {
-    if (this.#queued.hasFilledShare(() => this.network?.others().length ?? 1)) {
+    if (this.isStuck) {
       this.#contactAt = now;
       this.#onAnswer('answers', now);
       return;

@@ -35,7 +35,7 @@ export interface ObserverOptions extends AccessWatchOptions {
   /** The result of the last check of PostgreSQL's settings. */
   readonly fitness: () => Fitness;
   readonly host: Pick<HostWatch, 'watch' | 'state'> &
-    Partial<Pick<HostWatch, 'heardAt' | 'presentFor' | 'silence'>>;
+    Partial<Pick<HostWatch, 'heardAt' | 'presentFor' | 'silence' | 'isStuck'>>;
   readonly opinion: Pick<SecondOpinion, 'isAnswered'>;
   /** Whether a disk explains why this primary hangs. A restart would not help then. */
   readonly waitsForDisk?: () => boolean;
@@ -91,8 +91,8 @@ export class Observer {
   readonly #wal: WalWatch;
   readonly #backlog = new Backlog();
   readonly #running: AccessWatch;
-  /** The last time at which this standby was streaming. */
-  #streamedAt: Milliseconds = monotonic();
+  /** The last time at which this standby's stream showed that the primary works, and the WAL position then. */
+  #served: { readonly at: Milliseconds; readonly position: bigint } = { at: monotonic(), position: 0n };
   #lostSince: Milliseconds | undefined;
   /** Since when the primary has reported a shutdown. */
   #shutdownSince: Milliseconds | undefined;
@@ -143,7 +143,10 @@ export class Observer {
         why: 'its host did not answer within silence-timeout',
         since: Math.min(since, host.heardAt ?? since),
       };
-    const { state = 'gone', problem, unserved } = shared.report(shared.trusted?.primary ?? '') ?? {};
+    const report = shared.report(shared.trusted?.primary ?? '');
+    if (report === undefined && host.isStuck === true)
+      return { why: 'its pgcm did not answer, and it sent no new WAL', since };
+    const { state = 'gone', problem, unserved } = report ?? {};
     return {
       why:
         problem ??
@@ -295,8 +298,14 @@ export class Observer {
       this.#running.forget();
       return { ...nothing, local: { ...onlyState('foreign'), advice } };
     }
-    if (answer?.receives === true) this.#streamedAt = monotonic();
+    if (answer?.receives === true) this.#noteStream(answer.position);
     return { local, role: answer, isGuarded: state.isGuarded, clockAhead: answer?.clockAhead ?? 0 };
+  }
+
+  /** A hanging disk can block the primary's commits and its pgcm, but no idle walsender. Then only new WAL counts. */
+  #noteStream(position: bigint): void {
+    if (this.#options.host.isStuck === true && position === this.#served.position) return;
+    this.#served = { at: monotonic(), position };
   }
 
   #withoutLook(): typeof nothing & { readonly local: LocalView } {
@@ -385,11 +394,12 @@ export class Observer {
     if (listed === undefined || host.state === 'unknown' || host.state === 'silent') return 'unknown';
     if (await this.#isClosed(listed, record, signal)) return 'lost';
     // PostgreSQL's port is not closed, but that only proves that the kernel is alive. The primary counts as
-    // frozen if two conditions hold: it has no status report in etcd, and this standby has not streamed for
+    // frozen if two conditions hold: it has no status report in etcd, and it has not served this standby for
     // hang-timeout. A pause or a network fault has the same effects, so only the time since the host's return counts.
-    const unserved = Math.min(monotonic() - this.#streamedAt, host.presentFor ?? Infinity);
-    const isFrozen =
-      report === undefined && unserved >= this.#options.hang && this.#options.hasStalled?.() !== true;
+    const unserved = Math.min(monotonic() - this.#served.at, host.presentFor ?? Infinity);
+    // While pgcm is stuck there, no probe would notice a pause.
+    const limit = this.#options.hang + (host.isStuck === true ? extraSilence(host.silence) : 0);
+    const isFrozen = report === undefined && unserved >= limit && this.#options.hasStalled?.() !== true;
     return isFrozen ? 'lost' : 'unknown';
   }
 

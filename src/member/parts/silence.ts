@@ -15,6 +15,7 @@ export function followSilenceRules(
   host.network = {
     etcdHeardAt: options.heardAt,
     answerTime: () => answerTime(shared.coordination?.reports ?? []),
+    standbys: () => (shared.coordination?.members.length ?? 0) - 1,
     others(): readonly WatchedHost[] {
       const members = (shared.coordination?.members ?? []).flatMap(({ address, api }) =>
         placeOf(api).map(({ port }) => ({ host: address, port })),

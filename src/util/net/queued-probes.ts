@@ -35,10 +35,10 @@ export class QueuedProbes {
    * would end the samples otherwise.
    * @param watchers how many members may be probing the same port
    */
-  hasFilledShare(watchers: () => number): boolean {
+  hasFilledShare(watchers: number): boolean {
     // A single sample may be on its way, or may have been the host's last answer.
     const { size } = this.#samples;
-    return size > 1 && size * PROBES_PER_SAMPLE * Math.max(1, watchers()) >= QUEUE_PLACES;
+    return size > 1 && size * PROBES_PER_SAMPLE * Math.max(1, watchers) >= QUEUE_PLACES;
   }
 
   forget(): void {

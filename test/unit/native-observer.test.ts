@@ -436,6 +436,18 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.match(host.observer.loss.why, /its pgcm did not answer, and it sent no new WAL/);
     });
 
+    it('a pause that begins while pgcm is stuck on the primary may last for silence-timeout', async () => {
+      host.tells({ reports: [] });
+      [host.isStuck, host.silence] = [true, 30_000];
+      assert.equal(await host.decides(), 'standby');
+      // The stream and the keepalives give up before the probes begin again.
+      [host.role, host.isStuck] = [{ ...standby, receives: false }, false];
+      blockFor(12_000);
+      assert.equal(await host.decides(), 'standby');
+      blockFor(30_000);
+      assert.equal(await host.decides(), 'lost');
+    });
+
     it('a primary whose report expired during a pause gets hang-timeout from its return', async () => {
       host.tells({ reports: [] });
       [host.role, host.presentFor] = [{ ...standby, receives: false }, 200];

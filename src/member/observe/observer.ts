@@ -93,6 +93,8 @@ export class Observer {
   readonly #running: AccessWatch;
   /** The last time at which this standby's stream showed that the primary works, and the WAL position then. */
   #served: { readonly at: Milliseconds; readonly position: bigint } = { at: monotonic(), position: 0n };
+  /** Whether pgcm on the primary was stuck when this standby last streamed. */
+  #wasStuck = false;
   #lostSince: Milliseconds | undefined;
   /** Since when the primary has reported a shutdown. */
   #shutdownSince: Milliseconds | undefined;
@@ -304,7 +306,8 @@ export class Observer {
 
   /** A hanging disk can block the primary's commits and its pgcm, but no idle walsender. Then only new WAL counts. */
   #noteStream(position: bigint): void {
-    if (this.#options.host.isStuck === true && position === this.#served.position) return;
+    this.#wasStuck = this.#options.host.isStuck === true;
+    if (this.#wasStuck && position === this.#served.position) return;
     this.#served = { at: monotonic(), position };
   }
 
@@ -397,8 +400,8 @@ export class Observer {
     // frozen if two conditions hold: it has no status report in etcd, and it has not served this standby for
     // hang-timeout. A pause or a network fault has the same effects, so only the time since the host's return counts.
     const unserved = Math.min(monotonic() - this.#served.at, host.presentFor ?? Infinity);
-    // While pgcm is stuck there, no probe would notice a pause.
-    const limit = this.#options.hang + (host.isStuck === true ? extraSilence(host.silence) : 0);
+    // No probe notices a pause that begins while pgcm is stuck there.
+    const limit = this.#options.hang + (this.#wasStuck ? extraSilence(host.silence) : 0);
     const isFrozen = report === undefined && unserved >= limit && this.#options.hasStalled?.() !== true;
     return isFrozen ? 'lost' : 'unknown';
   }

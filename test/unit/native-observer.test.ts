@@ -433,7 +433,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await decidesLater(0x300n), 'standby');
       host.silence = 500;
       assert.equal(await host.decides(), 'lost');
-      assert.match(host.observer.loss.why, /its pgcm did not answer, and it sent no new WAL/);
+      assert.match(host.observer.loss.why, /its pgcm did not answer, and its WAL had stopped arriving/);
     });
 
     it('a pause that begins while pgcm is stuck on the primary may last for silence-timeout', async () => {

@@ -147,7 +147,7 @@ export class Observer {
       };
     const report = shared.report(shared.trusted?.primary ?? '');
     if (report === undefined && host.isStuck === true)
-      return { why: 'its pgcm did not answer, and it sent no new WAL', since };
+      return { why: 'its pgcm did not answer, and its WAL had stopped arriving', since };
     const { state = 'gone', problem, unserved } = report ?? {};
     return {
       why:

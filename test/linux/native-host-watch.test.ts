@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, Socket, type AddressInfo, type Server } from 'node:net';
-import { afterEach, beforeEach, describe, it, mock } from 'node:test';
-import { HostWatch } from '../../src/member/observe/host-watch.js';
-import { answerTime } from '../../src/member/observe/second-opinion.js';
+import { afterEach, beforeEach, describe, it, mock, type TestContext } from 'node:test';
+import { HostWatch } from '../../src/member/observe/primary/host-watch.js';
+import { answerTime } from '../../src/member/observe/primary/second-opinion.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { eventually } from '../support/eventually.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
@@ -16,6 +16,19 @@ function loseAllPackets(): void {
   mock.method(Socket.prototype, 'connect', function (this: Socket) {
     return this;
   });
+}
+
+/** Starts a program that listens on a port, but accepts no connection. */
+async function stuckProgram(t: TestContext) {
+  const script = `const server = require('net').createServer().listen(0, '127.0.0.1', () => {
+    require('fs').writeSync(1, String(server.address().port));
+    process.kill(process.pid, 'SIGSTOP');
+  })`;
+  const child = spawn(process.execPath, ['-e', script], { stdio: ['ignore', 'pipe', 'ignore'] });
+  t.after(() => child.kill('SIGKILL'));
+  const target = { host: '127.0.0.1', port: Number(await once(child.stdout, 'data')) };
+  child.unref();
+  return { child, target };
 }
 
 describe('watching the host of the primary', () => {
@@ -58,14 +71,7 @@ describe('watching the host of the primary', () => {
   });
 
   it('does not fill the queue of a program that is too slow to accept, which would silence its host', async (t) => {
-    const script = `const server = require('net').createServer().listen(0, '127.0.0.1', () => {
-      require('fs').writeSync(1, String(server.address().port));
-      process.kill(process.pid, 'SIGSTOP');
-    })`;
-    const child = spawn(process.execPath, ['-e', script], { stdio: ['ignore', 'pipe', 'ignore'] });
-    t.after(() => child.kill('SIGKILL'));
-    const target = { host: '127.0.0.1', port: Number(await once(child.stdout, 'data')) };
-    child.unref();
+    const { child, target } = await stuckProgram(t);
     const second = new HostWatch(300, () => undefined, () => undefined); // oxfmt-ignore
     running = Promise.all([running, second.run(stop.signal)]).then(() => undefined);
     // Three of them run only etcd, and make no probes.
@@ -84,14 +90,24 @@ describe('watching the host of the primary', () => {
       if (round % 20 === 0) blockFor(1_000);
       await sleep(500, stop.signal);
       assert.deepEqual([watch.state, second.state], ['answers', 'answers']);
-      if (round < 24) assert.equal(watch.isStuck, false);
+      if (round < 44) assert.equal(watch.isStuck, false);
     }
-    assert.equal(watch.isStuck, true);
+    // A pause of that host would go unnoticed now, so this time must not count towards a hang.
+    assert.deepEqual([watch.isStuck, watch.presentFor], [true, 0]);
     child.ref();
     child.kill('SIGKILL');
     await once(child, 'exit');
     await sleep(300, stop.signal);
     assert.deepEqual([watch.state, watch.isStuck], ['refuses', false]);
+  });
+
+  it('a host counts as stuck only after it was watched without a long freeze of this process', async (t) => {
+    watch.watch((await stuckProgram(t)).target);
+    await sleep(55_000, stop.signal);
+    assert.equal(watch.isStuck, true);
+    blockFor(12_000);
+    await eventually(() => frozen.length > 0);
+    assert.equal(watch.isStuck, false);
   });
 
   it('finds a host silent in time, however long it has answered', async () => {

@@ -11,7 +11,7 @@ import { parseAddress } from '../../src/domain/address.js';
 import type { Coordination, ListedMember, MemberReport } from '../../src/domain/cluster/coordination.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import type { Comparison, Fitness, Recovery, ServerState } from '../../src/domain/server.js';
-import type { HostState } from '../../src/member/observe/host-watch.js';
+import type { HostState } from '../../src/member/observe/primary/host-watch.js';
 import type { LocalRole } from '../../src/domain/replication/local-role.js';
 import { monotonic } from '../../src/util/time/clock.js';
 import { commits, FakeOwnWal } from '../fakes/own-wal.js';
@@ -428,7 +428,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       };
       for (const position of [0x200n, 0x200n, 0x200n]) assert.equal(await decidesLater(position), 'standby');
       host.isStuck = true;
-      for (const position of [0x200n, 0x300n, 0x300n]) assert.equal(await decidesLater(position), 'standby');
+      for (const position of [0x300n, 0x300n]) assert.equal(await decidesLater(position), 'standby');
       host.silence = 10_000;
       assert.equal(await decidesLater(0x300n), 'standby');
       host.silence = 500;
@@ -441,10 +441,22 @@ describe('how a member judges the cluster state and chooses its next action', ()
       [host.isStuck, host.silence] = [true, 30_000];
       assert.equal(await host.decides(), 'standby');
       // The stream and the keepalives give up before the probes begin again.
-      [host.role, host.isStuck] = [{ ...standby, receives: false }, false];
-      blockFor(12_000);
+      host.role = { ...standby, receives: false };
+      blockFor(11_000);
       assert.equal(await host.decides(), 'standby');
-      blockFor(30_000);
+      [host.isStuck, host.presentFor] = [false, 0];
+      blockFor(1_000);
+      assert.equal(await host.decides(), 'standby');
+      host.host = 'silent';
+      assert.equal(await host.decides(), 'lost');
+    });
+
+    it('WAL that has stood still since pgcm got stuck costs no further wait, even if this standby often stalls', async () => {
+      host.tells({ reports: [] });
+      assert.equal(await host.decides(), 'standby');
+      blockFor(13_000);
+      assert.equal(await host.decides(), 'standby');
+      [host.isStuck, host.presentFor] = [true, 0];
       assert.equal(await host.decides(), 'lost');
     });
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Peers } from '../../src/member/observe/peers.js';
-import { SecondOpinion } from '../../src/member/observe/second-opinion.js';
+import { SecondOpinion } from '../../src/member/observe/primary/second-opinion.js';
 import { parseAddress } from '../../src/domain/address.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import { sleep } from '../../src/util/time/deadline.js';

@@ -6,7 +6,7 @@ import type { DiskCheck } from '../observe/disk-check.js';
 import { UNKNOWN, type LocalView } from '../observe/local-view.js';
 import type { Orders } from '../act/orders.js';
 import type { ReaderDrain } from '../act/reader-drain.js';
-import type { SecondOpinion } from '../observe/second-opinion.js';
+import type { SecondOpinion } from '../observe/primary/second-opinion.js';
 import type { SharedState } from '../shared.js';
 import type { HostLimits } from '../observe/layout-watch.js';
 import { running } from '../../domain/operations/operation.js';

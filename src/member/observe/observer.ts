@@ -1,48 +1,35 @@
-import type { Address } from '../../domain/address.js';
 import type { SortVerdict } from '../../domain/checks/sort-order.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { memberIn } from '../../domain/operations/spec.js';
-import type { Entitlement } from '../../domain/replication/entitlement.js';
 import type { LocalAnswer, PostgresSnapshot, StreamSource } from '../../domain/replication/local-role.js';
 import type { MemberWal } from '../../domain/replication/own-wal.js';
 import type { Fitness, Server, ServerState } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { Backlog } from '../decide/backlog.js';
 import type { View } from '../decide/decide.js';
-import { placeOf } from '../decide/succession.js';
-import type { HostWatch } from './host-watch.js';
 import type { WalContest } from './wal/contest.js';
 import type { OwnCommits } from './wal/own-commits.js';
-import { onlyState, UNKNOWN, type LocalView } from './local-view.js';
+import { onlyState, type LocalView } from './local-view.js';
 import { AccessWatch, type AccessWatchOptions } from './access-watch.js';
-import type { SecondOpinion } from './second-opinion.js';
+import { PrimaryCheck, type Loss, type PrimaryCheckOptions } from './primary/primary-check.js';
 import { StreamCheck } from './stream-check.js';
 import type { WalProof } from './wal/proof.js';
 import { WalWatch } from './wal/wal-watch.js';
-import type { SharedState } from '../shared.js';
-import { tryPort } from '../../util/net/listens.js';
 import { formatDuration } from '../../domain/spans.js';
 import { monotonic } from '../../util/time/clock.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { ServerAccess } from '../../domain/checks/server-access.js';
 
-export interface ObserverOptions extends AccessWatchOptions {
-  readonly member: string;
-  readonly shared: SharedState;
+export interface ObserverOptions extends AccessWatchOptions, PrimaryCheckOptions {
   readonly server: AccessWatchOptions['server'] &
     Pick<Server, 'look' | 'compare' | 'compareReplay' | 'hasWal'>;
   readonly wal: MemberWal;
   /** The result of the last check of PostgreSQL's settings. */
   readonly fitness: () => Fitness;
-  readonly host: Pick<HostWatch, 'watch' | 'state'> &
-    Partial<Pick<HostWatch, 'heardAt' | 'presentFor' | 'silence' | 'isStuck'>>;
-  readonly opinion: Pick<SecondOpinion, 'isAnswered'>;
   /** Whether a disk explains why this primary hangs. A restart would not help then. */
   readonly waitsForDisk?: () => boolean;
   /** Whether at least one promotable standby is not streaming from this member. */
   readonly lacksStandby: (signal: AbortSignal) => Promise<boolean>;
-  /** Whether this member's own disk explains why it has not streamed. */
-  readonly hasStalled?: () => boolean;
   /** Whether this primary should shut down for a switchover now. */
   readonly isHandingOver?: () => boolean;
   /** Whether this primary cannot serve, while an entitled standby could. */
@@ -62,17 +49,6 @@ export interface ObserverOptions extends AccessWatchOptions {
   readonly dataDirectory: string;
 }
 
-/** Promotable standbys try to become the primary one after another. This is the delay between their attempts. */
-const PROMOTION_STAGGER: Milliseconds = 300;
-
-/**
- * How long a standby lets a primary finish a shutdown that somebody else has begun. It then gets the last WAL, so no
- * asynchronous commit is lost, and no member needs a rewind. Clients wait meanwhile.
- */
-const SHUTDOWN_GRACE: Milliseconds = 5_000;
-
-const PORT_TIMEOUT: Milliseconds = 500;
-
 /**
  * pgcm warns if the clock skew between a standby and the primary reaches this value. The skew is measured as the time
  * between sending and receiving the last replication message. If a host froze between these two moments, the freeze
@@ -91,13 +67,7 @@ export class Observer {
   readonly #wal: WalWatch;
   readonly #backlog = new Backlog();
   readonly #running: AccessWatch;
-  /** The last time at which this standby's stream showed that the primary works, and the WAL position then. */
-  #served: { readonly at: Milliseconds; readonly position: bigint } = { at: monotonic(), position: 0n };
-  /** Whether pgcm on the primary was stuck when this standby last streamed. */
-  #wasStuck = false;
-  #lostSince: Milliseconds | undefined;
-  /** Since when the primary has reported a shutdown. */
-  #shutdownSince: Milliseconds | undefined;
+  readonly #primary: PrimaryCheck;
   /** The system identifier of the local data, if that differs from the record's. */
   #foreign: string | undefined;
   /**
@@ -136,31 +106,14 @@ export class Observer {
     return this.#running.last?.local.state === 'primary';
   }
 
-  /** Why this member takes the primary for lost, and since when it has had no sign of life. */
-  get loss(): { readonly why: string; readonly since: Milliseconds } {
-    const { shared, host } = this.#options;
-    const since = this.#lostSince ?? monotonic();
-    if (host.state === 'silent')
-      return {
-        why: 'its host did not answer within silence-timeout',
-        since: Math.min(since, host.heardAt ?? since),
-      };
-    const report = shared.report(shared.trusted?.primary ?? '');
-    if (report === undefined && host.isStuck === true)
-      return { why: 'its pgcm did not answer, and its WAL had stopped arriving', since };
-    const { state = 'gone', problem, unserved } = report ?? {};
-    return {
-      why:
-        problem ??
-        unserved ??
-        `its PostgreSQL was ${['primary', 'remains'].includes(state) ? 'gone' : state}`,
-      since,
-    };
+  get loss(): Loss {
+    return this.#primary.loss;
   }
 
   constructor(options: ObserverOptions) {
     this.#options = options;
     this.#running = new AccessWatch(options, (sender) => this.#isDonor(sender));
+    this.#primary = new PrimaryCheck(options, this.#running);
     this.stream = new StreamCheck(options);
     const { member, shared, server, wal, onCompared: onChange } = options;
     this.#wal = new WalWatch({ member, shared, server, wal, onChange });
@@ -175,7 +128,7 @@ export class Observer {
     const isolation = this.#options.isolation + extraSilence(host.silence);
     // In an upgrade, the data directory has a server of pg_upgrade, or lacks its control file.
     this.#foreign = undefined;
-    const missedPrimary = this.#lostSince !== undefined;
+    const missedPrimary = this.#primary.isMissed;
     const before = this.#options.upgrade?.();
     const looked = before === undefined ? await this.#lookLocally(signal) : undefined;
     const upgrade = before ?? this.#options.upgrade?.(this.#foreign);
@@ -186,7 +139,7 @@ export class Observer {
     // `isClaimed` means that a standby has reserved the next promotion. Read the flag only once, because the
     // reservation can expire while this method runs.
     const { isClaimed } = shared;
-    const primary = await this.#primary(record, local.state, isClaimed, signal);
+    const primary = await this.#primary.look(record, local.state, isClaimed, signal);
     this.isSure =
       shared.hearsEtcd ||
       (local.state === 'primary' ? !(await this.#options.lacksStandby(signal)) : local.streams);
@@ -198,7 +151,7 @@ export class Observer {
     // An empty folder proves nothing, because its disk may only be unmounted.
     const isDiscarded = local.state === 'unfinished' && !this.hasOwnChanges;
     if (isConfirmed || isDiscarded) await this.commits.forget();
-    const missesPrimary = missedPrimary && this.#lostSince !== undefined;
+    const missesPrimary = missedPrimary && this.#primary.isMissed;
     const wal = await this.#wal.look(
       {
         ...{ record, local, answer: role, isGuarded: found.isGuarded, isConfirmed, missesPrimary },
@@ -300,15 +253,8 @@ export class Observer {
       this.#running.forget();
       return { ...nothing, local: { ...onlyState('foreign'), advice } };
     }
-    if (answer?.receives === true) this.#noteStream(answer.position);
+    if (answer?.receives === true) this.#primary.noteStream(answer.position);
     return { local, role: answer, isGuarded: state.isGuarded, clockAhead: answer?.clockAhead ?? 0 };
-  }
-
-  /** A hanging disk can block the primary's commits and its pgcm, but no idle walsender. Then only new WAL counts. */
-  #noteStream(position: bigint): void {
-    this.#wasStuck = this.#options.host.isStuck === true;
-    if (this.#wasStuck && position === this.#served.position) return;
-    this.#served = { at: monotonic(), position };
   }
 
   #withoutLook(): typeof nothing & { readonly local: LocalView } {
@@ -346,101 +292,6 @@ export class Observer {
     return (
       `${data} belongs to another cluster: its system identifier is ${system} instead of ${own}. ` +
       `If you do not need this data here, stop the PostgreSQL that uses it, and run: mv ${data} ${data}.${system}`
-    );
-  }
-
-  /** Checks whether the primary works, as far as this member can tell. The entitlement record names the primary. */
-  async #primary(
-    record: Entitlement | undefined,
-    local: View['local'],
-    isClaimed: boolean,
-    signal: AbortSignal,
-  ): Promise<View['primary']> {
-    const { member } = this.#options;
-    if (record === undefined || local === 'primary') {
-      this.#options.host.watch(undefined);
-      this.#lostSince = undefined;
-      return 'unknown';
-    }
-    const state = record.primary === member ? 'lost' : await this.#otherPrimary(record, signal);
-    if (state !== 'lost') {
-      this.#lostSince = undefined;
-      return state;
-    }
-    const now = monotonic();
-    // Each standby waits for those ahead of it before it reports the primary as lost. The wait starts at `#lostSince`. While a
-    // promotion is in progress, keep restarting the wait. If that promotion fails, the standbys then try again
-    // from the beginning, in a new order.
-    if (this.#lostSince === undefined || isClaimed) this.#lostSince = now;
-    return now - this.#lostSince >= this.#place(record) * PROMOTION_STAGGER ? 'lost' : 'unknown';
-  }
-
-  async #otherPrimary(record: Entitlement, signal: AbortSignal): Promise<View['primary']> {
-    const { shared, host, opinion } = this.#options;
-    const listed = shared.member(record.primary);
-    const [, apiPort = ''] = /:(\d+)$/.exec(listed?.api ?? '') ?? [];
-    host.watch(listed && { host: listed.address, port: Number(apiPort) });
-    if (host.state === 'silent' && !opinion.isAnswered) return 'lost';
-    const report = shared.report(record.primary);
-    if (this.#awaitsLastWal(report?.state)) return 'unknown';
-    if (report?.primaryOf === record.timeline) {
-      // If the port of the failover API refuses connections, `pgcm supervise` has exited on the primary's host. In that
-      // case, nothing updates the primary's status report in etcd. So check directly whether PostgreSQL still listens.
-      const isAlone = host.state === 'refuses' && listed !== undefined;
-      return isAlone && (await this.#isClosed(listed, record, signal)) ? 'lost' : 'works';
-    }
-    // The record names a primary, but that member does not report itself as the primary. If its report is up to date,
-    // the primary is lost. A report from before the member's promotion proves nothing.
-    const isCurrent = report !== undefined && report.state !== UNKNOWN && report.record >= record.timeline;
-    if (isCurrent) return 'lost';
-    // Check PostgreSQL's port only if the primary's host is reachable. Otherwise, a network fault could fail the check.
-    if (listed === undefined || host.state === 'unknown' || host.state === 'silent') return 'unknown';
-    if (await this.#isClosed(listed, record, signal)) return 'lost';
-    // PostgreSQL's port is not closed, but that only proves that the kernel is alive. The primary counts as
-    // frozen if two conditions hold: it has no status report in etcd, and it has not served this standby for
-    // hang-timeout. A pause or a network fault has the same effects, so only the time since the host's return counts.
-    const unserved = Math.min(monotonic() - this.#served.at, host.presentFor ?? Infinity);
-    // No probe notices a pause that begins while pgcm is stuck there.
-    const limit = this.#options.hang + (this.#wasStuck ? extraSilence(host.silence) : 0);
-    const isFrozen = report === undefined && unserved >= limit && this.#options.hasStalled?.() !== true;
-    return isFrozen ? 'lost' : 'unknown';
-  }
-
-  #awaitsLastWal(primaryState: string | undefined): boolean {
-    this.#shutdownSince = primaryState === 'stopping' ? (this.#shutdownSince ?? monotonic()) : undefined;
-    const isRecent = this.#shutdownSince !== undefined && monotonic() - this.#shutdownSince < SHUTDOWN_GRACE;
-    return isRecent && this.access?.process.streams === true;
-  }
-
-  /**
-   * Whether the primary's PostgreSQL refuses connections. Silence proves nothing here: the queue of a busy PostgreSQL
-   * fills up. Each attempt adds to that queue, so a standby that streams from the primary makes none.
-   */
-  async #isClosed(
-    { address, port }: { readonly address: Address; readonly port: number },
-    { timeline }: Entitlement,
-    signal: AbortSignal,
-  ): Promise<boolean> {
-    if (this.#running.last?.answer?.received === timeline) return false;
-    return (await tryPort(address, port, PORT_TIMEOUT, signal)) === 'closed';
-  }
-
-  /** How many other standbys come before this member in the order of promotion. */
-  #place(record: Entitlement): number {
-    const { member, shared } = this.#options;
-    if (shared.returning === member) return 0;
-    const standbys = [...record.entitled.keys()].filter(
-      (name) => name === member || (name !== record.primary && shared.report(name)?.state === 'standby'),
-    );
-    return placeOf(
-      member,
-      standbys.map((name) => ({
-        name,
-        failedClaims: shared.failedClaims(name),
-        isUnfit: shared.report(name)?.unfit !== undefined,
-        failures: shared.report(name)?.rehearsal?.failures,
-        position: shared.report(name)?.position ?? 0n,
-      })),
     );
   }
 }

@@ -1,5 +1,5 @@
-import type { WatchedHost } from '../observe/host-watch.js';
-import { answerTime } from '../observe/second-opinion.js';
+import type { WatchedHost } from '../observe/primary/host-watch.js';
+import { answerTime } from '../observe/primary/second-opinion.js';
 import type { Common } from './common.js';
 import type { Observing } from './observing.js';
 
@@ -15,7 +15,8 @@ export function followSilenceRules(
   host.network = {
     etcdHeardAt: options.heardAt,
     answerTime: () => answerTime(shared.coordination?.reports ?? []),
-    standbys: () => (shared.coordination?.members.length ?? 0) - 1,
+    standbys: () =>
+      (shared.coordination?.reports ?? []).filter(({ name }) => name !== shared.trusted?.primary).length,
     others(): readonly WatchedHost[] {
       const members = (shared.coordination?.members ?? []).flatMap(({ address, api }) =>
         placeOf(api).map(({ port }) => ({ host: address, port })),

@@ -1,8 +1,8 @@
 import type { Socket } from 'node:net';
 import type { Milliseconds } from '../../domain/time.js';
 
-/** How many probes of all members may wait in a port's queue. Callers need places too, and 0.4.0 has only 511. */
-const QUEUE_PLACES = 300;
+/** How many probes of all members may wait in a port's queue. In 0.4.0, it has only 511 places. */
+const QUEUE_PLACES = 500;
 
 /** Following one probe in this many is exact enough, and costs an idle member next to nothing. */
 const PROBES_PER_SAMPLE = 10;

@@ -1,11 +1,11 @@
 import { Socket } from 'node:net';
-import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/time/clock.js';
-import { sleep } from '../../util/time/deadline.js';
-import { superviseRounds } from '../../util/tasks/rounds.js';
-import { WakeUp } from '../../util/tasks/wake-up.js';
-import { untilBeat } from '../../util/time/beat.js';
-import { QueuedProbes } from '../../util/net/queued-probes.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { monotonic } from '../../../util/time/clock.js';
+import { sleep } from '../../../util/time/deadline.js';
+import { superviseRounds } from '../../../util/tasks/rounds.js';
+import { WakeUp } from '../../../util/tasks/wake-up.js';
+import { untilBeat } from '../../../util/time/beat.js';
+import { QueuedProbes } from '../../../util/net/queued-probes.js';
 
 /** A remote host, and the TCP port that pgcm connects to in order to check that the host is alive. */
 export interface WatchedHost {
@@ -147,7 +147,11 @@ export class HostWatch {
     while ((await this.#pause(signal)) !== 'aborted') {
       const now = monotonic();
       if (now - last > MAX_OWN_STALL) this.#forgetAll();
-      if (now - last > FROZEN_AFTER) this.#onFrozen(now - last);
+      if (now - last > FROZEN_AFTER) {
+        // This standby has missed WAL too, which a stuck primary must not be blamed for.
+        this.#queued.forget();
+        this.#onFrozen(now - last);
+      }
       if (this.#target !== undefined) this.#look(this.#target, now, now - last);
       last = now;
     }
@@ -165,6 +169,8 @@ export class HostWatch {
     if (this.isStuck) {
       this.#contactAt = now;
       this.#onAnswer('answers', now);
+      // The keepalives would not show a short break.
+      this.#presentSince = this.#heardAt;
       return;
     }
     const unheard = now - this.#heardAt;

@@ -1,5 +1,5 @@
-import type { MemberReport } from '../../domain/cluster/coordination.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { MemberReport } from '../../../domain/cluster/coordination.js';
+import type { Milliseconds } from '../../../domain/time.js';
 
 /** The question and the answer are two writes to etcd. Each needs two flushes, and may wait for as many of others. */
 const FLUSHES_PER_ANSWER = 8;

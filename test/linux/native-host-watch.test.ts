@@ -101,13 +101,16 @@ describe('watching the host of the primary', () => {
     assert.deepEqual([watch.state, watch.isStuck], ['refuses', false]);
   });
 
-  it('a host counts as stuck only after it was watched without a long freeze of this process', async (t) => {
+  it('a freeze of this process is noted, and does not empty the queue of a stuck host', async (t) => {
     watch.watch((await stuckProgram(t)).target);
     await sleep(55_000, stop.signal);
-    assert.equal(watch.isStuck, true);
+    assert.deepEqual(
+      [watch.isStuck, Math.round(watch.stuckFor / 5_000), watch.awakeFor],
+      [true, 1, Infinity],
+    );
     blockFor(12_000);
     await eventually(() => frozen.length > 0);
-    assert.equal(watch.isStuck, false);
+    assert.deepEqual([watch.isStuck, watch.awakeFor < 1_000], [true, true]);
   });
 
   it('finds a host silent in time, however long it has answered', async () => {

@@ -58,6 +58,8 @@ class Host {
   hang = 10_000;
   presentFor = Infinity;
   isStuck = false;
+  stuckFor = Infinity;
+  awakeFor = Infinity;
   silence = 500;
   comparison: Comparison = { kind: 'fits' };
   replay: Comparison = { kind: 'fits' };
@@ -131,6 +133,12 @@ class Host {
         },
         get isStuck(): boolean {
           return host().isStuck;
+        },
+        get stuckFor(): number {
+          return host().stuckFor;
+        },
+        get awakeFor(): number {
+          return host().awakeFor;
         },
         get silence(): number {
           return host().silence;
@@ -457,6 +465,26 @@ describe('how a member judges the cluster state and chooses its next action', ()
       blockFor(13_000);
       assert.equal(await host.decides(), 'standby');
       [host.isStuck, host.presentFor] = [true, 0];
+      assert.equal(await host.decides(), 'lost');
+    });
+
+    it('an idle primary whose pgcm is stuck also gets a raised silence-timeout', async () => {
+      host.tells({ reports: [] });
+      assert.equal(await host.decides(), 'standby');
+      blockFor(25_000);
+      [host.isStuck, host.stuckFor, host.silence] = [true, 9_000, 10_000];
+      assert.equal(await host.decides(), 'standby');
+      host.stuckFor = 9_500;
+      assert.equal(await host.decides(), 'lost');
+    });
+
+    it('a standby that was frozen does not blame a stuck primary for the WAL that it missed', async () => {
+      host.tells({ reports: [] });
+      assert.equal(await host.decides(), 'standby');
+      blockFor(25_000);
+      [host.isStuck, host.awakeFor] = [true, 200];
+      assert.equal(await host.decides(), 'standby');
+      host.awakeFor = 10_000;
       assert.equal(await host.decides(), 'lost');
     });
 

@@ -88,6 +88,9 @@ export class HostWatch {
   #heardAt: Milliseconds = 0;
   #longestSilence: Milliseconds = 0;
   #presentSince: Milliseconds = 0;
+  #awakeSince: Milliseconds = -Infinity;
+  /** The start time of the latest attempt to connect to the watched host. */
+  #probedAt: Milliseconds = 0;
   /** The last answer of any host. */
   #contactAt: Milliseconds = 0;
   /** How much of the present silence this host has spent cut off. */
@@ -119,6 +122,16 @@ export class HostWatch {
     return this.#queued.hasFilledShare(this.network?.standbys() ?? 1);
   }
 
+  /** Meaningful only while `isStuck`. */
+  get stuckFor(): Milliseconds {
+    return monotonic() - this.#probedAt;
+  }
+
+  /** For how long this process has been running without a freeze. */
+  get awakeFor(): Milliseconds {
+    return monotonic() - this.#awakeSince;
+  }
+
   get heardAt(): Milliseconds {
     return this.#heardAt;
   }
@@ -148,8 +161,7 @@ export class HostWatch {
       const now = monotonic();
       if (now - last > MAX_OWN_STALL) this.#forgetAll();
       if (now - last > FROZEN_AFTER) {
-        // This standby has missed WAL too, which a stuck primary must not be blamed for.
-        this.#queued.forget();
+        this.#awakeSince = now;
         this.#onFrozen(now - last);
       }
       if (this.#target !== undefined) this.#look(this.#target, now, now - last);
@@ -188,6 +200,7 @@ export class HostWatch {
       // After a late wake-up, an answer from the host may still be unread.
       this.#change(this.#state, true);
     }
+    this.#probedAt = now;
     this.#connect(target, (state) => this.#onAnswer(state, now));
     for (const other of others) this.#connect(other);
   }

@@ -16,7 +16,7 @@ export interface PrimaryCheckOptions {
   readonly member: string;
   readonly shared: SharedState;
   readonly host: Pick<HostWatch, 'watch' | 'state'> &
-    Partial<Pick<HostWatch, 'heardAt' | 'presentFor' | 'silence' | 'isStuck'>>;
+    Partial<Pick<HostWatch, 'heardAt' | 'presentFor' | 'silence' | 'isStuck' | 'stuckFor' | 'awakeFor'>>;
   readonly opinion: Pick<SecondOpinion, 'isAnswered'>;
   /** The option hang-timeout. */
   readonly hang: Milliseconds;
@@ -144,9 +144,12 @@ export class PrimaryCheck {
   /** Whether this standby's stream has had no sign of a working primary for hang-timeout. */
   #standsStill(): boolean {
     const { host, hang } = this.#options;
-    // A hanging disk can block the primary's commits and its pgcm, but no idle walsender. So only new WAL counts.
-    // No probe would notice a pause of that host now, so the limit must outlast one.
-    if (host.isStuck === true) return monotonic() - this.#advanced.at >= hang + extraSilence(host.silence);
+    if (host.isStuck === true) {
+      // A hanging disk can block the primary's commits and its pgcm, but no idle walsender. So only new WAL counts.
+      const withoutWal = Math.min(monotonic() - this.#advanced.at, host.awakeFor ?? Infinity);
+      // No probe would notice a pause of that host now, so both times must outlast one.
+      return Math.min(withoutWal - hang, host.stuckFor ?? Infinity) >= extraSilence(host.silence);
+    }
     // A pause or a network fault also ends the stream, so only the time since the host's return counts.
     return Math.min(monotonic() - this.#streamedAt, host.presentFor ?? Infinity) >= hang;
   }

@@ -18,7 +18,7 @@ it("only standbys that report share the queue of the primary's port", () => {
   followSilenceRules(common as unknown as Common, { host } as Observing);
   assert.equal(host.network?.standbys(), 2);
   coordination.reports = named('pg02', 'pg03');
-  assert.equal(host.network?.standbys(), 2);
+  assert.equal(host.network.standbys(), 2);
   coordination.reports = named('pg02');
-  assert.equal(host.network?.standbys(), 1);
+  assert.equal(host.network.standbys(), 1);
 });

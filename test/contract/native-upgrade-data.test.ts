@@ -9,7 +9,7 @@ import { killProcesses } from '../../src/adapters/postgres/process/processes.js'
 import { eventually } from '../support/eventually.js';
 import { forever } from './etcd-support.js';
 import { becomeServerUser } from './server-process.js';
-import { besideData, CONTENT, NEW, OLD, UpgradedCluster, VERSION } from './upgraded-cluster.js';
+import { besideData, CONTENT, NEW, OLD, scan, UpgradedCluster, VERSION } from './upgraded-cluster.js';
 
 becomeServerUser();
 
@@ -32,7 +32,7 @@ describe(`the data after an upgrade from PostgreSQL ${OLD} to ${NEW}`, () => {
       );
     const file = await site.sql(`SELECT pg_relation_filepath('huge')`);
     assert.ok(existsSync(join((await site.cluster.primary()).data, `${String(file)}.1`)));
-    content = await site.sql(EVERYTHING);
+    content = await scan(await site.cluster.primary(), EVERYTHING);
     await site.pgcm(0, 'backup', 'setup', join(folder, 'repository'), '--verify-every', '0');
     await site.pgcm(0, 'backup', 'now');
   });
@@ -75,7 +75,7 @@ describe(`the data after an upgrade from PostgreSQL ${OLD} to ${NEW}`, () => {
   it('survives a failover', async () => {
     const lost = await site.cluster.primary();
     await lost.crash();
-    assert.equal(await (await site.cluster.primary(lost)).ask(EVERYTHING), content);
+    assert.equal(await scan(await site.cluster.primary(lost), EVERYTHING), content);
     await site.lostNothing();
     lost.start();
     await site.cluster.isComplete();

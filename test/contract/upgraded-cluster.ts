@@ -9,6 +9,7 @@ import { addedVersions } from './binaries.js';
 import { monitoredCluster, type MonitoredCluster } from './monitored-cluster.js';
 import type { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';
+import { askOnce } from './postgres-client.js';
 
 const [debians = ''] = /\d+/.exec(postgresPlaces(chooseRelease(undefined, {})).programs) ?? [];
 
@@ -17,6 +18,10 @@ export const [OLD = '', NEW = debians] = addedVersions;
 
 export const VERSION = `SELECT (current_setting('server_version_num')::int / 10000)::text`;
 export const CONTENT = `SELECT md5(string_agg(t::text, '' ORDER BY id)) || encode(lo_get(4711), 'hex') FROM bulk t`;
+
+/** Reading all rows can mean a gigabyte, while other tests share the processors. */
+export const scan = (member: NativeMember, query: string): Promise<unknown> =>
+  askOnce(member.client(60_000), query);
 
 const SCHEMA = `DO $$ BEGIN CREATE TABLE written (n int PRIMARY KEY); GRANT ALL ON written TO app;
   CREATE TABLE bulk (id int PRIMARY KEY, pad text) PARTITION BY HASH (id);
@@ -135,7 +140,11 @@ export class UpgradedCluster {
     const primary = await this.cluster.primary();
     // A read on the primary can send whole pages, which would hide damage on a standby.
     for (const member of [...this.cluster.others(primary), primary])
-      assert.deepEqual([await member.ask(VERSION), await member.ask(query)], [version, content], member.name);
+      assert.deepEqual(
+        [await member.ask(VERSION), await scan(member, query)],
+        [version, content],
+        member.name,
+      );
   }
 
   async isWell(): Promise<void> {

@@ -120,12 +120,21 @@ function choose(world: World): Next {
   const silent = operation.orders
     .filter(({ kind, member }) => QUICK.includes(kind) && !answerOf(world, member))
     .map(({ member }) => member);
-  if (silent.length > 0)
-    return waitAtMost(world, ANSWER_LIMIT, `there is an answer from ${named(silent)}`, silent);
+  if (silent.length > 0) return awaitAnswers({ ...world, operation }, silent);
   const runPhase = (): Next => phase({ ...world, operation });
   return primary === '' && !NEED_NO_PRIMARY.includes(operation.kind)
     ? withoutPrimary(world, runPhase)
     : runPhase();
+}
+
+/**
+ * A member's report outlives its host by some seconds, so the first question can go to a member that is down already.
+ * If it stays down, the operation begins again, and its planner decides whether it can do without that member.
+ */
+function awaitAnswers(world: World<KnownOperation>, silent: readonly string[]): Next {
+  const next = waitAtMost(world, ANSWER_LIMIT, `there is an answer from ${named(silent)}`, silent);
+  const areDown = silent.every((name) => reportOf(world, name) === undefined);
+  return next.kind === 'end' && world.operation.phase === 'begin' && areDown ? askPresent(world) : next;
 }
 
 function phaseFunction<K extends OperationKind>(
@@ -161,5 +170,9 @@ function start(world: World<KnownOperation>): Next {
     );
   const old = members.filter((name) => reportOf(world, name)?.obeys === undefined && reportOf(world, name));
   if (old.length > 0) return end('refused', `pgcm on ${named(old)} is too old for this. Upgrade it first`);
+  return askPresent(world);
+}
+
+function askPresent(world: World<KnownOperation>): Next {
   return step(world, 'begin', '', { orders: orders(world, 'look', present(world)) });
 }

@@ -30,6 +30,8 @@ interface Member {
   /** For how many more turns the host is off, or PostgreSQL is stopped. */
   off: number;
   stopped: number;
+  /** The turn until which its report stays, although the host is off. */
+  leaseEnd?: number;
   /** The max_connections in use. */
   limit: number;
   answer?: Answer | undefined;
@@ -71,8 +73,8 @@ export class SimulatedCluster {
     return this.#members.map(({ limit }) => limit);
   }
 
-  switchOff(name: string): void {
-    this.#member(name).off = Infinity;
+  switchOff(name: string, { turns = Infinity, lease = 0 } = {}): void {
+    Object.assign(this.#member(name), { off: turns, leaseEnd: this.turns + lease });
   }
 
   everUsed(name: string): readonly string[] {
@@ -207,7 +209,7 @@ export class SimulatedCluster {
 
   #world(waited: number): World {
     const reports = this.#members
-      .filter(({ off }) => off === 0)
+      .filter(({ off, leaseEnd = 0 }) => off === 0 || this.turns < leaseEnd)
       .map(({ name, stopped, answer }) => {
         const state = stopped > 0 ? 'stopped' : name === this.#primary ? 'primary' : 'standby';
         const readers = memberIn(this.spec, name).maintenance ? 'gone' : 'welcome';

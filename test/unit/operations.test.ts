@@ -100,6 +100,30 @@ describe('the planner of operations', () => {
     }
   });
 
+  it('ends in the same way whether a host has failed long before the request, or just before it', () => {
+    const forced = requests.map((request) => ({ ...request, flags: [...(request.flags ?? []), 'force'] }));
+    for (const request of [...requests, ...forced]) {
+      for (const host of ['a', 'b', 'c']) {
+        const [longBefore, justBefore] = [0, 5].map((lease) => {
+          const cluster = new SimulatedCluster();
+          cluster.switchOff(host, { lease });
+          return [cluster.run(request), cluster.actions, cluster.spec];
+        });
+        assert.deepEqual(justBefore, longBefore, `without ${host}: ${JSON.stringify(request)}`);
+      }
+    }
+  });
+
+  it('leaves out no member whose pgcm only restarts, or is up and does not answer', () => {
+    const reload = (absence: { turns?: number; lease: number }) => {
+      const cluster = new SimulatedCluster();
+      cluster.switchOff('c', absence);
+      return cluster.run({ kind: 'reload', flags: ['force'] }).message;
+    };
+    assert.match(reload({ turns: 50, lease: 5 }), /has reloaded its configuration on a, b, c/);
+    assert.match(reload({ lease: Infinity }), /in vain until there is an answer from c/);
+  });
+
   for (const request of requests) {
     const name = `${request.kind} ${JSON.stringify(request.members ?? request.proposal?.settings ?? '')}`;
 

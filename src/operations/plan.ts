@@ -88,7 +88,7 @@ export function planBehind({ phase }: World['operation'], other: ClusterJob): Ne
 }
 
 function choose(world: World): Next {
-  const { operation, primary, maintenance, rival } = world;
+  const { operation, maintenance, rival } = world;
   if (rival !== undefined)
     return end(
       'cancelled',
@@ -122,9 +122,7 @@ function choose(world: World): Next {
     .map(({ member }) => member);
   if (silent.length > 0) return awaitAnswers({ ...world, operation }, silent);
   const runPhase = (): Next => phase({ ...world, operation });
-  return primary === '' && !NEED_NO_PRIMARY.includes(operation.kind)
-    ? withoutPrimary(world, runPhase)
-    : runPhase();
+  return lacksPrimary({ ...world, operation }) ? withoutPrimary(world, runPhase) : runPhase();
 }
 
 /**
@@ -134,8 +132,19 @@ function choose(world: World): Next {
 function awaitAnswers(world: World<KnownOperation>, silent: readonly string[]): Next {
   const next = waitAtMost(world, ANSWER_LIMIT, `there is an answer from ${named(silent)}`, silent);
   const areDown = silent.every((name) => reportOf(world, name) === undefined);
-  return next.kind === 'end' && world.operation.phase === 'begin' && areDown ? askPresent(world) : next;
+  return next.kind === 'end' && areDown && mayBeginAgain(world) ? askPresent(world) : next;
 }
+
+function mayBeginAgain(world: World<KnownOperation>): boolean {
+  const { operation } = world;
+  // The trial of a switchover has counted on the missing member.
+  if ('isTried' in operation && operation.isTried) return false;
+  // During a wait for a primary, that member could return without having been asked.
+  return operation.phase === 'begin' && !lacksPrimary(world);
+}
+
+const lacksPrimary = ({ primary, operation }: World<KnownOperation>): boolean =>
+  primary === '' && !NEED_NO_PRIMARY.includes(operation.kind);
 
 function phaseFunction<K extends OperationKind>(
   kind: K,

@@ -118,23 +118,27 @@ export const restore: Planner<'restore'> = {
     );
     if (primary === '') return waitAtMost(world, START_LIMIT, 'the cluster has a primary');
     if (behind.length > 0) return wait(`the WAL streams to ${named(behind)}`, behind);
+    const absent = world.members.filter((name) => !present(world).includes(name));
     // An absent member could not delete its old data, and nothing would remind of it.
-    if (isRefresh(world.operation) && world.members.every((name) => present(world).includes(name)))
-      return discard(world);
+    if (isRefresh(world.operation) && absent.length === 0) return discard(world);
+    const except = absent.length === 0 ? '' : ` except ${named(absent)}`;
     const backup = spec.backup === undefined ? '' : ', and a new backup begins';
-    return end('done', `all members have ${newData(world)}${backup}. ${wayBack(world)}`);
+    return end('done', `all members${except} have ${newData(world)}${backup}. ${wayBack(world)}`);
   },
 
   discard(world) {
-    const { spec } = world;
-    if (answers(world).length < world.operation.orders.length)
+    const { spec, operation } = world;
+    if (answers(world).length < operation.orders.length)
       return waitAtMost(world, START_LIMIT, 'the old data is deleted');
     if (problems(world) !== '') return end('stopped', problems(world));
     const { restored: _discarded, ...rest } = spec;
     const text = isRefresh(world.operation)
       ? 'the clone has the new data, and its old data is deleted'
       : 'the data from before the restore is deleted';
-    return end('done', text, {
+    const unasked = world.members.filter((name) => !operation.orders.some(({ member }) => member === name));
+    const except =
+      unasked.length === 0 ? '' : `, except on ${named(unasked)}. Look there for DATA_DIRECTORY.pgcm-kept-*`;
+    return end('done', text + except, {
       ...rest,
       revision: spec.revision + 1,
     });

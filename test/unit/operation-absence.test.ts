@@ -52,10 +52,16 @@ describe('a restore names a member that it has left out', () => {
     assert.match(afterMinute('restore', fields, complete), /^done: all members have the restored data/);
   });
 
+  it('in a dry run of --discard', () => {
+    const fields = { flags: ['discard', 'force', 'dry-run'], orders: ordered('look', ['a', 'b']) };
+    assert.match(afterMinute('restore', fields), /would delete .* on all members except c$/);
+  });
+
   it('when the others have deleted the old data, even if it is back by then', () => {
-    const discarded = (names: string[]) =>
-      afterMinute('restore', { phase: 'discard', orders: ordered('discard', names) }, complete);
-    assert.match(discarded(['a', 'b']), /^done: .* is deleted, except on c\. /);
+    const discarded = (names: string[], spec: object = EMPTY_SPEC) =>
+      afterMinute('restore', { phase: 'discard', orders: ordered('discard', names) }, { ...complete, spec });
+    assert.match(discarded(['a', 'b']), /^done: .* is deleted, except on c\. Look there/);
+    assert.match(discarded(['a', 'b'], { ...EMPTY_SPEC, backup: {} }), /on c\. .* pgcm restore --discard$/);
     assert.match(discarded(members), /^done: .* is deleted$/);
   });
 });

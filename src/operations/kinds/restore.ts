@@ -118,12 +118,10 @@ export const restore: Planner<'restore'> = {
     );
     if (primary === '') return waitAtMost(world, START_LIMIT, 'the cluster has a primary');
     if (behind.length > 0) return wait(`the WAL streams to ${named(behind)}`, behind);
-    const absent = world.members.filter((name) => !present(world).includes(name));
     // An absent member could not delete its old data, and nothing would remind of it.
-    if (isRefresh(world.operation) && absent.length === 0) return discard(world);
-    const except = absent.length === 0 ? '' : ` except ${named(absent)}`;
+    if (isRefresh(world.operation) && absent(world).length === 0) return discard(world);
     const backup = spec.backup === undefined ? '' : ', and a new backup begins';
-    return end('done', `all members${except} have ${newData(world)}${backup}. ${wayBack(world)}`);
+    return end('done', `${allPresent(world)} have ${newData(world)}${backup}. ${wayBack(world)}`);
   },
 
   discard(world) {
@@ -136,14 +134,24 @@ export const restore: Planner<'restore'> = {
       ? 'the clone has the new data, and its old data is deleted'
       : 'the data from before the restore is deleted';
     const unasked = world.members.filter((name) => !operation.orders.some(({ member }) => member === name));
-    const except =
-      unasked.length === 0 ? '' : `, except on ${named(unasked)}. Look there for DATA_DIRECTORY.pgcm-kept-*`;
+    // Without backups, the command refuses to run again.
+    const advice =
+      spec.backup === undefined
+        ? 'Look there for *.pgcm-kept-*, beside or in the data directory'
+        : 'When all members are back, run: pgcm restore --discard';
+    const except = unasked.length === 0 ? '' : `, except on ${named(unasked)}. ${advice}`;
     return end('done', text + except, {
       ...rest,
       revision: spec.revision + 1,
     });
   },
 };
+
+const absent = (world: WorldOf<'restore'>): readonly string[] =>
+  world.members.filter((name) => !present(world).includes(name));
+
+const allPresent = (world: WorldOf<'restore'>): string =>
+  absent(world).length === 0 ? 'all members' : `all members except ${named(absent(world))}`;
 
 const newData = ({ operation }: WorldOf<'restore'>): string =>
   operation.action === 'undo' ? 'the data from before the restore' : 'the restored data';
@@ -173,6 +181,6 @@ function discard(world: WorldOf<'restore'>): Next {
       'the cluster has no primary, so the old data may still be needed. See: pgcm status',
     );
   if (world.operation.isDryRun)
-    return end('done', 'pgcm would delete the data from before each restore, on all members');
+    return end('done', `pgcm would delete the data from before each restore, on ${allPresent(world)}`);
   return step(world, 'discard', '', { orders: orders(world, 'discard', present(world)) });
 }

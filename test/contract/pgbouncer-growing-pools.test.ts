@@ -370,9 +370,14 @@ for (const version of ['new', 'old'] as const) {
       const errors: string[] = [];
       const done = new AbortController();
       let served = 0;
+      let connectingSince = Infinity;
+      const connectAnew = (): Promise<Client> => {
+        connectingSince = performance.now();
+        return server.connect('app').finally(() => (connectingSince = Infinity));
+      };
       const work = async (kept: Client | undefined, rest: number): Promise<void> => {
         while (!done.signal.aborted) {
-          const one = kept ?? (await server.connect('app'));
+          const one = kept ?? (await connectAnew());
           await one.query('SELECT pg_sleep(0.01)');
           if (rest > 0) served += 1;
           if (kept === undefined) await one.end();
@@ -398,6 +403,8 @@ for (const version of ['new', 'old'] as const) {
           resumes.push(Math.round(performance.now() - began));
           const enough = served + 10;
           await eventually(() => served >= enough || errors.length > 0);
+          // With three pauses a second, each retransmission could meet another packet rule, until client_login_timeout.
+          await eventually(() => performance.now() - connectingSince < 5_000);
         }
       } finally {
         done.abort();

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, Socket, type AddressInfo, type Server } from 'node:net';
 import { afterEach, beforeEach, describe, it, mock, type TestContext } from 'node:test';
+import { listen } from '../../src/adapters/grpc/listen.js';
 import { HostWatch } from '../../src/member/observe/primary/host-watch.js';
 import { answerTime } from '../../src/member/observe/primary/second-opinion.js';
 import { sleep } from '../../src/util/time/deadline.js';
@@ -18,8 +19,14 @@ function loseAllPackets(): void {
   });
 }
 
-/** Starts a program that listens on a port, but accepts no connection. */
-async function stuckProgram(t: TestContext) {
+/** Linux admits one connection more than the backlog. */
+const QUEUE_PLACES = 512;
+
+/**
+ * Starts a program that listens on a port, but accepts no connection.
+ * @param taken how many places in its queue other clients have taken
+ */
+async function stuckProgram(t: TestContext, taken = 0) {
   const script = `const server = require('net').createServer().listen(0, '127.0.0.1', () => {
     require('fs').writeSync(1, String(server.address().port));
     process.kill(process.pid, 'SIGSTOP');
@@ -28,6 +35,13 @@ async function stuckProgram(t: TestContext) {
   t.after(() => child.kill('SIGKILL'));
   const target = { host: '127.0.0.1', port: Number(await once(child.stdout, 'data')) };
   child.unref();
+  // The kernel would drop these attempts too, but the virtual clock would wait for them.
+  let free = QUEUE_PLACES - taken;
+  const connect = Reflect.get(Socket.prototype, 'connect') as (to: typeof target) => Socket;
+  mock.method(Socket.prototype, 'connect', function (this: Socket, to: typeof target) {
+    if (to.port === target.port && child.signalCode === null && free-- <= 0) return this;
+    return connect.call(this, to);
+  });
   return { child, target };
 }
 
@@ -70,7 +84,7 @@ describe('watching the host of the primary', () => {
     assert.equal(watch.state, 'unknown');
   });
 
-  it('does not fill the queue of a program that is too slow to accept, which would silence its host', async (t) => {
+  it('does not take a host for silent because its program is too slow to accept', async (t) => {
     const { child, target } = await stuckProgram(t);
     const second = new HostWatch(300, () => undefined, () => undefined); // oxfmt-ignore
     running = Promise.all([running, second.run(stop.signal)]).then(() => undefined);
@@ -99,6 +113,59 @@ describe('watching the host of the primary', () => {
     await once(child, 'exit');
     await sleep(300, stop.signal);
     assert.deepEqual([watch.state, watch.isStuck], ['refuses', false]);
+  });
+
+  it('takes a queue that other clients have helped to fill for a stuck program, not for a lost host', async (t) => {
+    const { child, target } = await stuckProgram(t, 50);
+    watch.silence = 3_000;
+    watch.watch(target);
+    await eventually(() => watch.state === 'answers');
+    for (let round = 0; round < 600 && !watch.isStuck; round += 1) {
+      await sleep(100, stop.signal);
+      assert.equal(watch.state, 'answers');
+    }
+    // The wait for an answer counts, so a raised silence-timeout does not pass twice.
+    assert.deepEqual([watch.isStuck, watch.stuckFor >= 3_000], [true, true]);
+    child.ref();
+    child.kill('SIGKILL');
+    await once(child, 'exit');
+    await sleep(300, stop.signal);
+    assert.deepEqual([watch.state, watch.isStuck], ['refuses', false]);
+  });
+
+  it('relies on the waiting probes until the last of them have left a queue that was full', async () => {
+    const waiting: Socket[] = [];
+    server.removeAllListeners('connection').on('connection', (socket) => {
+      socket.allowHalfOpen = true;
+      waiting.push(socket);
+    });
+    watch.watch({ host: '127.0.0.1', port });
+    await sleep(45_000, stop.signal);
+    loseAllPackets();
+    const accept = async (count: number) => {
+      for (const socket of waiting.splice(0, count)) socket.destroy();
+      await sleep(2_000, stop.signal);
+      return [watch.state, watch.isStuck];
+    };
+    assert.deepEqual(await accept(0), ['answers', true]);
+    assert.deepEqual(await accept(400), ['answers', true]);
+    assert.deepEqual(await accept(waiting.length), ['silent', false]);
+  });
+
+  // A standby of 0.4.0 notices a stuck primary only when that queue is full.
+  it("the queue of pgcm's port has as many places as in 0.4.0", async (t) => {
+    const api = await listen('127.0.0.1:0', () => undefined, stop.signal);
+    t.after(() => api.close());
+    const row = execFileSync('ss', ['-Hltn', `sport = :${api.port}`], { encoding: 'utf8' });
+    assert.equal(Number(row.split(/\s+/)[2]) + 1, QUEUE_PLACES);
+  });
+
+  it('finds a host silent in time if too few probes wait in its queue to explain that', async (t) => {
+    watch.watch((await stuckProgram(t, QUEUE_PLACES - 380)).target);
+    await sleep(37_000, stop.signal);
+    assert.equal(watch.state, 'answers');
+    await sleep(1_500, stop.signal);
+    assert.equal(watch.state, 'silent');
   });
 
   it('a freeze of this process is noted, and does not empty the queue of a stuck host', async (t) => {

@@ -89,14 +89,11 @@ function refusal(bindAddress: string, cause: unknown): PgcmError {
     : new PgcmError('unavailable', `cannot listen on bind-address ${bindAddress}`, { cause });
 }
 
-/** The most that Linux allows by default. With a full queue, a busy host looks dead to the standbys. */
-const BACKLOG = 4_096;
-
 function listenOne(where: ListenOptions, onConnection: OnConnection): Promise<Server> {
   return new Promise((resolve, reject) => {
     const server = createServer({ noDelay: true }, onConnection);
     server.once('error', reject);
-    server.listen({ ...where, exclusive: true, backlog: BACKLOG }, () => {
+    server.listen({ ...where, exclusive: true }, () => {
       server.off('error', reject);
       // The server emits an error if it cannot accept a connection. Ignore the error, so that pgcm does not crash.
       server.on('error', () => undefined);

@@ -1,8 +1,11 @@
 import type { Socket } from 'node:net';
 import type { Milliseconds } from '../../domain/time.js';
 
-/** How many probes of all members may wait in a port's queue. In 0.4.0, it has only 511 places. */
-const QUEUE_PLACES = 500;
+/**
+ * So many probes of all members can fill a port's queue of 512 places, because other connections wait there too. Do not
+ * lengthen that queue: a standby of 0.4.0 notices a stuck primary only when it is full.
+ */
+const FILLS_QUEUE = 400;
 
 /** Following one probe in this many is exact enough, and costs an idle member next to nothing. */
 const PROBES_PER_SAMPLE = 10;
@@ -17,6 +20,15 @@ const KEEPALIVE_DELAY: Milliseconds = 1_000;
 export class QueuedProbes {
   readonly #samples = new Set<Socket>();
   #answered = 0;
+  #isFull = false;
+
+  /**
+   * Whether the queue has been full, and has not drained since. That also shows that the host is alive, because
+   * keepalives would end the samples otherwise.
+   */
+  get isFull(): boolean {
+    return this.#isFull;
+  }
 
   /** Closes a probe that has just connected. A sample stays half open, until the other side closes it too. */
   close(probe: Socket): void {
@@ -26,23 +38,30 @@ export class QueuedProbes {
       return;
     }
     this.#samples.add(probe);
-    probe.once('close', () => this.#samples.delete(probe));
+    probe.once('close', () => {
+      this.#samples.delete(probe);
+      if (!this.#hasBacklog) this.#isFull = false;
+    });
     probe.setTimeout(0).setKeepAlive(true, KEEPALIVE_DELAY).resume().end();
   }
 
   /**
-   * Whether this member has used its share of the queue. That also shows that the host is alive, because keepalives
-   * would end the samples otherwise.
+   * Call this when the host has stopped answering. A full queue is the likely cause if enough probes wait in it.
    * @param watchers how many members may be probing the same port
    */
-  hasFilledShare(watchers: number): boolean {
-    // A single sample may be on its way, or may have been the host's last answer.
-    const { size } = this.#samples;
-    return size > 1 && size * PROBES_PER_SAMPLE * Math.max(1, watchers) >= QUEUE_PLACES;
+  noteSilence(watchers: number): void {
+    const waiting = this.#samples.size * PROBES_PER_SAMPLE * Math.max(1, watchers);
+    if (this.#hasBacklog && waiting >= FILLS_QUEUE) this.#isFull = true;
   }
 
   forget(): void {
     for (const sample of this.#samples) sample.destroy();
     this.#samples.clear();
+    this.#isFull = false;
+  }
+
+  /** A single sample may be on its way, or may have been the host's last answer. */
+  get #hasBacklog(): boolean {
+    return this.#samples.size > 1;
   }
 }

@@ -89,8 +89,8 @@ export class HostWatch {
   #longestSilence: Milliseconds = 0;
   #presentSince: Milliseconds = 0;
   #awakeSince: Milliseconds = -Infinity;
-  /** The start time of the latest attempt to connect to the watched host. */
-  #probedAt: Milliseconds = 0;
+  /** Like `#heardAt`, but a full queue does not count as an answer. */
+  #connectedAt: Milliseconds = 0;
   /** The last answer of any host. */
   #contactAt: Milliseconds = 0;
   /** How much of the present silence this host has spent cut off. */
@@ -117,14 +117,14 @@ export class HostWatch {
     return this.#isQuiet;
   }
 
-  /** Whether only the host's kernel answers: the program behind the port has accepted no probe for many seconds. */
+  /** Whether the host is up, but the program behind the port accepts so few probes that they have filled its queue. */
   get isStuck(): boolean {
-    return this.#queued.hasFilledShare(this.network?.standbys() ?? 1);
+    return this.#queued.isFull;
   }
 
-  /** Meaningful only while `isStuck`. */
+  /** For how long no probe has found a place in that queue. Meaningful only while `isStuck`. */
   get stuckFor(): Milliseconds {
-    return monotonic() - this.#probedAt;
+    return monotonic() - this.#connectedAt;
   }
 
   /** For how long this process has been running without a freeze. */
@@ -178,13 +178,7 @@ export class HostWatch {
   }
 
   #look(target: WatchedHost, now: Milliseconds, elapsed: Milliseconds): void {
-    if (this.isStuck) {
-      this.#contactAt = now;
-      this.#onAnswer('answers', now);
-      // The keepalives would not show a short break.
-      this.#presentSince = this.#heardAt;
-      return;
-    }
+    if (this.isStuck) this.#takeForPresent(now);
     const unheard = now - this.#heardAt;
     const quiet = Math.max(2 * INTERVAL, QUIET_FRACTION * this.silence);
     const limit = Math.max(this.silence, quiet + (this.network?.answerTime() ?? 0));
@@ -195,14 +189,26 @@ export class HostWatch {
       this.#noVerdictBefore = now + Math.min(RETURN_TIME, now - this.#contactAt);
       this.#change('unknown', true);
     } else if (unheard - this.#cutOffFor >= limit && now >= this.#noVerdictBefore) {
-      this.#change('silent');
+      this.#queued.noteSilence(this.network?.standbys() ?? 1);
+      if (this.isStuck) this.#takeForPresent(now);
+      else this.#change('silent');
     } else if (elapsed < 2 * INTERVAL && unheard >= quiet) {
       // After a late wake-up, an answer from the host may still be unread.
       this.#change(this.#state, true);
     }
-    this.#probedAt = now;
-    this.#connect(target, (state) => this.#onAnswer(state, now));
+    this.#connect(target, (state) => {
+      this.#connectedAt = Math.max(this.#connectedAt, now);
+      this.#onAnswer(state, now);
+    });
     for (const other of others) this.#connect(other);
+  }
+
+  /** While the queue is full, the keepalives of the probes in it take the place of answers. */
+  #takeForPresent(now: Milliseconds): void {
+    this.#contactAt = now;
+    this.#onAnswer('answers', now);
+    // They would not show a short break.
+    this.#presentSince = this.#heardAt;
   }
 
   /** A firewall may drop the probes of the other hosts. An answer of etcd since then proves that, so it counts too. */

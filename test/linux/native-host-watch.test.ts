@@ -14,8 +14,14 @@ useVirtualTime({ limit: 90_000 });
 
 /** Simulates a host that is down: from now on, no attempt to connect gets an answer. */
 function loseAllPackets(): void {
-  mock.method(Socket.prototype, 'connect', function (this: Socket) {
-    return this;
+  losePackets(() => true);
+}
+
+/** From now on, the attempts to connect that `isLost` chooses get no answer. */
+function losePackets(isLost: (port: number) => boolean): void {
+  const connect = Reflect.get(Socket.prototype, 'connect') as (to: { port: number }) => Socket;
+  mock.method(Socket.prototype, 'connect', function (this: Socket, to: { port: number }) {
+    return isLost(to.port) ? this : connect.call(this, to);
   });
 }
 
@@ -37,11 +43,7 @@ async function stuckProgram(t: TestContext, taken = 0) {
   child.unref();
   // The kernel would drop these attempts too, but the virtual clock would wait for them.
   let free = QUEUE_PLACES - taken;
-  const connect = Reflect.get(Socket.prototype, 'connect') as (to: typeof target) => Socket;
-  mock.method(Socket.prototype, 'connect', function (this: Socket, to: typeof target) {
-    if (to.port === target.port && child.signalCode === null && free-- <= 0) return this;
-    return connect.call(this, to);
-  });
+  losePackets((to) => to === target.port && child.signalCode === null && free-- <= 0);
   return { child, target };
 }
 
@@ -68,6 +70,14 @@ describe('watching the host of the primary', () => {
     server.close();
   });
 
+  const withOtherPort = (other: number) =>
+    (watch.network = {
+      others: () => [],
+      otherPorts: () => [other],
+      etcdHeardAt: () => 0,
+      answerTime: () => 0,
+    });
+
   it('distinguishes a program that is down from a host that is down', async () => {
     watch.watch({ host: '127.0.0.1', port });
     await eventually(() => watch.state === 'answers');
@@ -93,7 +103,7 @@ describe('watching the host of the primary', () => {
     for (const one of [watch, second]) {
       one.network = {
         others: () => others,
-        standbys: () => 2,
+        otherPorts: () => [port],
         etcdHeardAt: () => performance.now(),
         answerTime: () => 0,
       };
@@ -115,8 +125,11 @@ describe('watching the host of the primary', () => {
     assert.deepEqual([watch.state, watch.isStuck], ['refuses', false]);
   });
 
-  it('takes a queue that other clients have helped to fill for a stuck program, not for a lost host', async (t) => {
-    const { child, target } = await stuckProgram(t, 50);
+  it('recognises a queue that others have filled for the most part, with one connection to another port', async (t) => {
+    const { child, target } = await stuckProgram(t, QUEUE_PLACES - 30);
+    let connections = 0;
+    server.on('connection', () => (connections += 1));
+    withOtherPort(port);
     watch.silence = 3_000;
     watch.watch(target);
     await eventually(() => watch.state === 'answers');
@@ -125,7 +138,7 @@ describe('watching the host of the primary', () => {
       assert.equal(watch.state, 'answers');
     }
     // The wait for an answer counts, so a raised silence-timeout does not pass twice.
-    assert.deepEqual([watch.isStuck, watch.stuckFor >= 3_000], [true, true]);
+    assert.deepEqual([watch.isStuck, watch.stuckFor >= 3_000, connections], [true, true, 1]);
     child.ref();
     child.kill('SIGKILL');
     await once(child, 'exit');
@@ -133,15 +146,18 @@ describe('watching the host of the primary', () => {
     assert.deepEqual([watch.state, watch.isStuck], ['refuses', false]);
   });
 
-  it('relies on the waiting probes until the last of them have left a queue that was full', async () => {
+  it('relies on the waiting probes until the last of them have left a queue that was full', async (t) => {
     const waiting: Socket[] = [];
-    server.removeAllListeners('connection').on('connection', (socket) => {
-      socket.allowHalfOpen = true;
-      waiting.push(socket);
-    });
-    watch.watch({ host: '127.0.0.1', port });
+    const slow = createServer({ allowHalfOpen: true }, (socket) => waiting.push(socket));
+    await once(slow.listen(0, '127.0.0.1'), 'listening');
+    t.after(() => slow.close());
+    const target = { host: '127.0.0.1', port: (slow.address() as AddressInfo).port };
+    // A refusal of the other port is an answer too.
+    server.close();
+    withOtherPort(port);
+    watch.watch(target);
     await sleep(45_000, stop.signal);
-    loseAllPackets();
+    losePackets((to) => to === target.port);
     const accept = async (count: number) => {
       for (const socket of waiting.splice(0, count)) socket.destroy();
       await sleep(2_000, stop.signal);
@@ -160,15 +176,27 @@ describe('watching the host of the primary', () => {
     assert.equal(Number(row.split(/\s+/)[2]) + 1, QUEUE_PLACES);
   });
 
-  it('finds a host silent in time if too few probes wait in its queue to explain that', async (t) => {
-    watch.watch((await stuckProgram(t, QUEUE_PLACES - 380)).target);
-    await sleep(37_000, stop.signal);
-    assert.equal(watch.state, 'answers');
-    await sleep(1_500, stop.signal);
+  it('finds a host silent in time, even if its queue was nearly full', async (t) => {
+    withOtherPort(port);
+    watch.watch((await stuckProgram(t)).target);
+    await sleep(50_000, stop.signal);
+    loseAllPackets();
+    await sleep(500, stop.signal);
     assert.equal(watch.state, 'silent');
   });
 
+  it('asks no other port while the program accepts its probes', async () => {
+    const otherPorts = mock.fn(() => []);
+    watch.network = { ...withOtherPort(port), otherPorts };
+    watch.watch({ host: '127.0.0.1', port });
+    await sleep(10_000, stop.signal);
+    loseAllPackets();
+    await eventually(() => watch.state === 'silent');
+    assert.equal(otherPorts.mock.callCount(), 0);
+  });
+
   it('a freeze of this process is noted, and does not empty the queue of a stuck host', async (t) => {
+    withOtherPort(port);
     watch.watch((await stuckProgram(t)).target);
     await sleep(55_000, stop.signal);
     assert.deepEqual(
@@ -223,7 +251,7 @@ describe('a silent primary, and the own network', () => {
           flushes.map((usual) => ({ name: '', disks: [{ path: '/', peak: 0, holds: ['etcd'], usual }] })),
         ),
       others: () => ['primary', 'witness'].map((host) => ({ host, port: 1 })),
-      standbys: () => 1,
+      otherPorts: () => [],
       etcdHeardAt: () => (reaches('etcd', time()) ? performance.now() : began),
     };
     watch.watch({ host: 'primary', port: 1 });

@@ -448,7 +448,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       host.tells({ reports: [] });
       [host.isStuck, host.silence] = [true, 30_000];
       assert.equal(await host.decides(), 'standby');
-      // The stream and the keepalives give up before the probes begin again.
+      // The stream and the keepalives give up before the probes count again.
       host.role = { ...standby, receives: false };
       blockFor(11_000);
       assert.equal(await host.decides(), 'standby');

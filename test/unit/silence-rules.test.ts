@@ -5,20 +5,18 @@ import type { Common } from '../../src/member/parts/common.js';
 import type { Observing } from '../../src/member/parts/observing.js';
 import { followSilenceRules } from '../../src/member/parts/silence.js';
 
-const named = (...names: string[]) => names.map((name) => ({ name }));
-
-it("only standbys that report share the queue of the primary's port", () => {
-  const coordination = { members: named('pg01', 'pg02', 'pg03'), reports: named('pg01', 'pg02', 'pg03') };
+it("a host's other ports are those of its own PostgreSQL and of etcd, each once", () => {
+  const members = [
+    { address: '10.0.0.1', port: 5433 },
+    { address: '10.0.0.2', port: 5432 },
+  ];
+  const etcdEndpoints = ['https://10.0.0.1:2379', 'https://[fd00::2]:2379', 'witness:12379'];
   const host = new HostWatch(500, () => undefined, () => undefined); // oxfmt-ignore
   const common = {
-    options: { self: { name: 'pg02', address: '10.0.0.2' } },
-    shared: { coordination, trusted: { primary: 'pg01' } },
+    options: { self: { name: 'pg02', address: '10.0.0.2' }, etcdEndpoints },
+    shared: { coordination: { members } },
     news: { changed: new Set() },
   };
   followSilenceRules(common as unknown as Common, { host } as Observing);
-  assert.equal(host.network?.standbys(), 2);
-  coordination.reports = named('pg02', 'pg03');
-  assert.equal(host.network.standbys(), 2);
-  coordination.reports = named('pg02');
-  assert.equal(host.network.standbys(), 1);
+  assert.deepEqual(host.network?.otherPorts('10.0.0.1'), [5433, 2379, 12379]);
 });

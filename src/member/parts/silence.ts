@@ -15,8 +15,12 @@ export function followSilenceRules(
   host.network = {
     etcdHeardAt: options.heardAt,
     answerTime: () => answerTime(shared.coordination?.reports ?? []),
-    standbys: () =>
-      (shared.coordination?.reports ?? []).filter(({ name }) => name !== shared.trusted?.primary).length,
+    otherPorts(address): readonly number[] {
+      // Database hosts usually run etcd, so their firewalls admit the members on its port.
+      const etcd = (options.etcdEndpoints ?? []).flatMap(placeOf);
+      const postgres = (shared.coordination?.members ?? []).filter((member) => member.address === address);
+      return [...new Set([...postgres, ...etcd].map(({ port }) => port))];
+    },
     others(): readonly WatchedHost[] {
       const members = (shared.coordination?.members ?? []).flatMap(({ address, api }) =>
         placeOf(api).map(({ port }) => ({ host: address, port })),

@@ -17,8 +17,8 @@ export interface WatchedHost {
 export interface OwnNetwork {
   /** The cluster's hosts, except this one. */
   others(): readonly WatchedHost[];
-  /** How many members probe the primary. */
-  standbys(): number;
+  /** Other ports that this host may reach on that one. Nothing needs to listen there. */
+  otherPorts(host: string): readonly number[];
   etcdHeardAt(): Milliseconds | undefined;
   /** How long the primary needs to answer through etcd, once its host is quiet. */
   answerTime(): Milliseconds;
@@ -89,8 +89,8 @@ export class HostWatch {
   #longestSilence: Milliseconds = 0;
   #presentSince: Milliseconds = 0;
   #awakeSince: Milliseconds = -Infinity;
-  /** Like `#heardAt`, but a full queue does not count as an answer. */
-  #connectedAt: Milliseconds = 0;
+  /** Like `#heardAt`, for the other ports of the watched host. */
+  #otherPortHeardAt: Milliseconds = 0;
   /** The last answer of any host. */
   #contactAt: Milliseconds = 0;
   /** How much of the present silence this host has spent cut off. */
@@ -119,12 +119,12 @@ export class HostWatch {
 
   /** Whether the host is up, but the program behind the port accepts so few probes that they have filled its queue. */
   get isStuck(): boolean {
-    return this.#queued.isFull;
+    return this.#queued.fullSince !== undefined;
   }
 
-  /** For how long no probe has found a place in that queue. Meaningful only while `isStuck`. */
   get stuckFor(): Milliseconds {
-    return monotonic() - this.#connectedAt;
+    const now = monotonic();
+    return now - (this.#queued.fullSince ?? now);
   }
 
   /** For how long this process has been running without a freeze. */
@@ -183,24 +183,33 @@ export class HostWatch {
     const quiet = Math.max(2 * INTERVAL, QUIET_FRACTION * this.silence);
     const limit = Math.max(this.silence, quiet + (this.network?.answerTime() ?? 0));
     const isInDoubt = unheard > 1.5 * INTERVAL && this.#state !== 'silent';
+    if (isInDoubt && this.#queued.areWaiting && !this.#isUpElsewhere) this.#tryOtherPorts(target, now);
     const others = isInDoubt ? (this.network?.others() ?? []).filter(({ host }) => host !== target.host) : [];
     if (others.length > 0 && this.#isCutOff(now)) {
       this.#cutOffFor += elapsed;
       this.#noVerdictBefore = now + Math.min(RETURN_TIME, now - this.#contactAt);
       this.#change('unknown', true);
     } else if (unheard - this.#cutOffFor >= limit && now >= this.#noVerdictBefore) {
-      this.#queued.noteSilence(this.network?.standbys() ?? 1);
+      if (this.#isUpElsewhere) this.#queued.noteSilence(this.#heardAt);
       if (this.isStuck) this.#takeForPresent(now);
       else this.#change('silent');
     } else if (elapsed < 2 * INTERVAL && unheard >= quiet) {
       // After a late wake-up, an answer from the host may still be unread.
       this.#change(this.#state, true);
     }
-    this.#connect(target, (state) => {
-      this.#connectedAt = Math.max(this.#connectedAt, now);
-      this.#onAnswer(state, now);
-    });
+    this.#connect(target, (state) => this.#onAnswer(state, now));
     for (const other of others) this.#connect(other);
+  }
+
+  /** Whether another port of the watched host has answered during the present silence. */
+  get #isUpElsewhere(): boolean {
+    return this.#otherPortHeardAt > this.#heardAt;
+  }
+
+  /** Tells a full queue from a lost host. This is done sparingly: PostgreSQL forks for each connection, and etcd logs it. */
+  #tryOtherPorts({ host }: WatchedHost, now: Milliseconds): void {
+    for (const port of this.network?.otherPorts(host) ?? [])
+      this.#connect({ host, port }, () => (this.#otherPortHeardAt = Math.max(this.#otherPortHeardAt, now)));
   }
 
   /** While the queue is full, the keepalives of the probes in it take the place of answers. */
@@ -245,7 +254,7 @@ export class HostWatch {
     };
     socket.once('connect', () => {
       heard('answers');
-      if (this.#open.delete(socket) && onAnswer !== undefined) this.#queued.close(socket);
+      if (this.#open.delete(socket) && target === this.#target) this.#queued.close(socket);
       else socket.destroy();
     });
     socket.once('error', (error: NodeJS.ErrnoException) => {

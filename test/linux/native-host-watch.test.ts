@@ -157,14 +157,17 @@ describe('watching the host of the primary', () => {
     withOtherPort(port);
     watch.watch(target);
     await sleep(45_000, stop.signal);
-    losePackets((to) => to === target.port);
+    let free = 0;
+    losePackets((to) => to === target.port && free-- <= 0);
     const accept = async (count: number) => {
       for (const socket of waiting.splice(0, count)) socket.destroy();
       await sleep(2_000, stop.signal);
       return [watch.state, watch.isStuck];
     };
     assert.deepEqual(await accept(0), ['answers', true]);
+    free = 5;
     assert.deepEqual(await accept(400), ['answers', true]);
+    assert.ok(watch.stuckFor >= 4_000, 'the few probes that got in have restarted the clock');
     assert.deepEqual(await accept(waiting.length), ['silent', false]);
   });
 
@@ -182,6 +185,16 @@ describe('watching the host of the primary', () => {
     await sleep(50_000, stop.signal);
     loseAllPackets();
     await sleep(500, stop.signal);
+    assert.equal(watch.state, 'silent');
+  });
+
+  it('takes no early answer of another port for a sign of life at the end of a long silence-timeout', async (t) => {
+    watch.silence = 10_000;
+    withOtherPort(port);
+    watch.watch((await stuckProgram(t, QUEUE_PLACES - 30)).target);
+    await sleep(5_000, stop.signal);
+    loseAllPackets();
+    await sleep(8_500, stop.signal);
     assert.equal(watch.state, 'silent');
   });
 

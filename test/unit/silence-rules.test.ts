@@ -5,7 +5,7 @@ import type { Common } from '../../src/member/parts/common.js';
 import type { Observing } from '../../src/member/parts/observing.js';
 import { followSilenceRules } from '../../src/member/parts/silence.js';
 
-it("a host's other ports are those of its own PostgreSQL and of etcd, each once", () => {
+it("a host's other ports are those of its own PostgreSQL and its own etcd", () => {
   const members = [
     { address: '10.0.0.1', port: 5433 },
     { address: '10.0.0.2', port: 5432 },
@@ -18,5 +18,5 @@ it("a host's other ports are those of its own PostgreSQL and of etcd, each once"
     news: { changed: new Set() },
   };
   followSilenceRules(common as unknown as Common, { host } as Observing);
-  assert.deepEqual(host.network?.otherPorts('10.0.0.1'), [5433, 2379, 12379]);
+  assert.deepEqual(host.network?.otherPorts('10.0.0.1'), [5433, 2379]);
 });

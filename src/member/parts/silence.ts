@@ -16,10 +16,9 @@ export function followSilenceRules(
     etcdHeardAt: options.heardAt,
     answerTime: () => answerTime(shared.coordination?.reports ?? []),
     otherPorts(address): readonly number[] {
-      // Database hosts usually run etcd, so their firewalls admit the members on its port.
-      const etcd = (options.etcdEndpoints ?? []).flatMap(placeOf);
       const postgres = (shared.coordination?.members ?? []).filter((member) => member.address === address);
-      return [...new Set([...postgres, ...etcd].map(({ port }) => port))];
+      const etcd = (options.etcdEndpoints ?? []).flatMap(placeOf).filter((one) => one.host === address);
+      return [...postgres, ...etcd].map(({ port }) => port);
     },
     others(): readonly WatchedHost[] {
       const members = (shared.coordination?.members ?? []).flatMap(({ address, api }) =>

@@ -17,7 +17,7 @@ export interface WatchedHost {
 export interface OwnNetwork {
   /** The cluster's hosts, except this one. */
   others(): readonly WatchedHost[];
-  /** Other ports that this host may reach on that one. Nothing needs to listen there. */
+  /** The ports of that host's other servers. On any further port, a firewall might refuse in the name of a dead host. */
   otherPorts(host: string): readonly number[];
   etcdHeardAt(): Milliseconds | undefined;
   /** How long the primary needs to answer through etcd, once its host is quiet. */
@@ -62,6 +62,9 @@ const ETCD_INTERVAL: Milliseconds = 5_000;
 
 /** A longer gap between two answers is more than a few lost packets. */
 const ABSENT_AFTER: Milliseconds = 1_000;
+
+/** The host's other ports are tried at most this long before a verdict. An earlier answer could be outdated by then. */
+const OTHER_PORTS_LEAD: Milliseconds = 1_000;
 
 const ATTEMPT_TIMEOUT: Milliseconds = 2_000;
 
@@ -183,7 +186,7 @@ export class HostWatch {
     const quiet = Math.max(2 * INTERVAL, QUIET_FRACTION * this.silence);
     const limit = Math.max(this.silence, quiet + (this.network?.answerTime() ?? 0));
     const isInDoubt = unheard > 1.5 * INTERVAL && this.#state !== 'silent';
-    if (isInDoubt && this.#queued.areWaiting && !this.#isUpElsewhere) this.#tryOtherPorts(target, now);
+    if (isInDoubt && unheard - this.#cutOffFor >= limit - OTHER_PORTS_LEAD) this.#tryOtherPorts(target, now);
     const others = isInDoubt ? (this.network?.others() ?? []).filter(({ host }) => host !== target.host) : [];
     if (others.length > 0 && this.#isCutOff(now)) {
       this.#cutOffFor += elapsed;
@@ -208,6 +211,7 @@ export class HostWatch {
 
   /** Tells a full queue from a lost host. This is done sparingly: PostgreSQL forks for each connection, and etcd logs it. */
   #tryOtherPorts({ host }: WatchedHost, now: Milliseconds): void {
+    if (!this.#queued.areWaiting || this.#isUpElsewhere) return;
     for (const port of this.network?.otherPorts(host) ?? [])
       this.#connect({ host, port }, () => (this.#otherPortHeardAt = Math.max(this.#otherPortHeardAt, now)));
   }

@@ -5,12 +5,13 @@ import type { Common } from '../../src/member/parts/common.js';
 import type { Observing } from '../../src/member/parts/observing.js';
 import { followSilenceRules } from '../../src/member/parts/silence.js';
 
-it("a host's other ports are those of its own PostgreSQL and its own etcd", () => {
+it("a host's other ports are that of its own PostgreSQL, and that of etcd on the database hosts", () => {
   const members = [
     { address: '10.0.0.1', port: 5433 },
     { address: '10.0.0.2', port: 5432 },
+    { address: '10.0.0.3', port: 5432 },
   ];
-  const etcdEndpoints = ['https://10.0.0.1:2379', 'https://[fd00::2]:2379', 'witness:12379'];
+  const etcdEndpoints = ['https://10.0.0.2:2379', 'https://10.0.0.3:2379', 'witness:12379'];
   const host = new HostWatch(500, () => undefined, () => undefined); // oxfmt-ignore
   const common = {
     options: { self: { name: 'pg02', address: '10.0.0.2' }, etcdEndpoints },

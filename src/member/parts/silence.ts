@@ -16,9 +16,13 @@ export function followSilenceRules(
     etcdHeardAt: options.heardAt,
     answerTime: () => answerTime(shared.coordination?.reports ?? []),
     otherPorts(address): readonly number[] {
-      const postgres = (shared.coordination?.members ?? []).filter((member) => member.address === address);
-      const etcd = (options.etcdEndpoints ?? []).flatMap(placeOf).filter((one) => one.host === address);
-      return [...postgres, ...etcd].map(({ port }) => port);
+      const members = shared.coordination?.members ?? [];
+      const postgres = members.filter((member) => member.address === address);
+      // The list of endpoints may be older than that host, but database hosts run etcd on the same port.
+      const etcd = (options.etcdEndpoints ?? [])
+        .flatMap(placeOf)
+        .filter((one) => members.some((member) => member.address === one.host));
+      return [...new Set([...postgres, ...etcd].map(({ port }) => port))];
     },
     others(): readonly WatchedHost[] {
       const members = (shared.coordination?.members ?? []).flatMap(({ address, api }) =>

@@ -31,7 +31,13 @@ export function firstAnswers(status: ClusterStatus): FirstAnswers {
     ({ syncState, online }) => online !== false && (syncState === 'sync' || syncState === 'quorum'),
   );
 
+  // PostgreSQL goes on serving if only pgcm on the primary is down or stuck.
+  const mayServeUnseen =
+    members.some(({ online }) => online === false) && members.some(({ streaming }) => streaming === true);
+
   function writes(): string {
+    if (harming('writes') === 'no-primary' && mayServeUnseen)
+      return 'not known: pgcm sees no primary, but a standby still streams';
     if (harming('writes')) return `clients cannot write (${harming('writes')})`;
     if (primary === undefined) return 'not known: no primary answers this host';
     if (harming('clients')) return `clients may be unable to write (${harming('clients')})`;

@@ -193,6 +193,16 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
       );
   });
 
+  it('does not say that clients cannot write while a standby streams from a primary whose pgcm is silent', () => {
+    const offline: MemberStatus = { ...pg01, role: 'unknown', online: false, timeline: undefined };
+    const findings = [finding('no-primary', '', ''), finding('member-down', 'pg01', '')];
+    const writes = (other: MemberStatus, ...more: Finding[]) =>
+      shown({ ...judge([...findings, ...more]), members: [offline, other] }).split('\n')[1] ?? '';
+    assert.match(writes(pg02), /not known: .*a standby still streams/);
+    assert.match(writes({ ...pg02, streaming: false }), /clients cannot write/);
+    assert.match(writes(pg02, finding('nobody-entitled', '', '')), /clients cannot write/);
+  });
+
   it('does not doubt a failover for bad certificate files, unless the certificate in use is a problem too', () => {
     const host = { name: 'pg02', certificates: [], old: [], stage: '', problem: '', keys: [] };
     const files = siteFileProblems([{ ...host, clientTlsProblem: 'cut off' }]);

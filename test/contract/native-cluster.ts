@@ -2,12 +2,14 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { Network } from '../../demo/network.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
+import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import {
   EtcdCoordinationStore,
   memberReport,
 } from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
 import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
+import { topology } from '../../src/adapters/etcd/stores/cluster/topology-store.js';
 import { keys } from '../../src/adapters/etcd/stores/keys.js';
 import { EtcdFailoverLock } from '../../src/adapters/etcd/stores/switchover/lock.js';
 import { FakeLog } from '../fakes/log.js';
@@ -122,6 +124,11 @@ export class NativeCluster {
   async record(): Promise<Entitlement | undefined> {
     const value = await this.etcd.get(keys.entitlement);
     return value && entitlement.parse(value, keys.entitlement);
+  }
+
+  async topology(): Promise<PublishedTopology | undefined> {
+    const value = await this.etcd.get(keys.topology);
+    return value && topology.parse(value, keys.topology);
   }
 
   /** Returns the status report that `pgcm supervise` on the given member has written to etcd. */

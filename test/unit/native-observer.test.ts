@@ -57,9 +57,11 @@ class Host {
   isAnswered = false;
   hang = 10_000;
   presentFor = Infinity;
+  areProbesWaiting = false;
   isStuck = false;
   stuckFor = Infinity;
   awakeFor = Infinity;
+  hasStalled = false;
   silence = 500;
   comparison: Comparison = { kind: 'fits' };
   replay: Comparison = { kind: 'fits' };
@@ -121,6 +123,7 @@ class Host {
         hasWal: (position) => Promise.resolve(position <= this.wal),
       },
       fitness: () => this.fitness,
+      hasStalled: () => this.hasStalled,
       sorting: () => this.sorting,
       local: {
         read: () => Promise.resolve(this.role),
@@ -130,6 +133,9 @@ class Host {
         watch: () => undefined,
         get presentFor(): number {
           return host().presentFor;
+        },
+        get areProbesWaiting(): boolean {
+          return host().areProbesWaiting;
         },
         get isStuck(): boolean {
           return host().isStuck;
@@ -442,6 +448,46 @@ describe('how a member judges the cluster state and chooses its next action', ()
       host.silence = 500;
       assert.equal(await host.decides(), 'lost');
       assert.match(host.observer.loss.why, /its pgcm did not answer, and its WAL had stopped arriving/);
+    });
+
+    describe('before the queue of a stuck pgcm on the primary is full', () => {
+      const suspectsAfter = async (span: number) => {
+        blockFor(span);
+        return (await host.look()).suspectsHang === true;
+      };
+      beforeEach(async () => {
+        host.tells({ reports: [] });
+        host.areProbesWaiting = true;
+        await host.look();
+      });
+
+      it('a stream without new WAL raises a suspicion, but causes no promotion', async () => {
+        assert.deepEqual([await suspectsAfter(4_000), await suspectsAfter(1_000)], [false, true]);
+        blockFor(10_000);
+        assert.equal(await host.decides(), 'standby');
+        host.role = { ...standby, position: 0x300n };
+        assert.equal(await suspectsAfter(0), false);
+      });
+
+      it('an idle primary raises no suspicion if its pgcm reports, or is merely down', async () => {
+        host.areProbesWaiting = false;
+        assert.equal(await suspectsAfter(6_000), false);
+        host.areProbesWaiting = true;
+        assert.equal(await suspectsAfter(0), true);
+        host.reports({});
+        assert.equal(await suspectsAfter(0), false);
+      });
+
+      it('a standby has no suspicion if it could not have seen new WAL', async () => {
+        host.role = { ...standby, receives: false };
+        assert.equal(await suspectsAfter(6_000), false);
+        [host.role, host.awakeFor] = [standby, 200];
+        assert.equal(await suspectsAfter(0), false);
+        [host.awakeFor, host.hasStalled] = [Infinity, true];
+        assert.equal(await suspectsAfter(0), false);
+        host.hasStalled = false;
+        assert.equal(await suspectsAfter(0), true);
+      });
     });
 
     it('a pause that begins while pgcm is stuck on the primary may last for silence-timeout', async () => {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import { isReportedUp } from '../../src/domain/cluster/published-topology.js';
-import type { Topology } from '../../src/domain/cluster/topology.js';
+import type { Topology, TopologyMember } from '../../src/domain/cluster/topology.js';
 import type { PostgresInspection, WalSender } from '../../src/domain/checks/inspection.js';
 import type { WantedRoute } from '../../src/member/publish/decision.js';
 import { TopologyPublisher } from '../../src/member/publish/topology-publisher.js';
@@ -141,6 +141,20 @@ describe('the publisher of the topology', () => {
       assert.equal(await isUpAfter(false, 'unknown'), false);
       assert.equal(await isUpAfter(false, 'sync'), true);
       assert.equal(writes, 3);
+    });
+
+    it('stops telling them so if one of the streaming standbys suspects a hang', async () => {
+      const settlesAt = (isUp: boolean, third: Partial<TopologyMember>) => {
+        const offline = member('pg01', { role: 'unknown', online: false });
+        const members = [offline, member('pg02', { syncState: 'sync' }), member('pg03', third)];
+        return eventually(() => {
+          see(none, { ...healthyTopology(), members, silenceTimeout: 500 });
+          return topologies.current?.primary.state === 'lost' && isReportedUp(topologies.current) === isUp;
+        });
+      };
+      await settlesAt(true, { syncState: 'async' });
+      await settlesAt(false, { syncState: 'async', suspectsHang: true });
+      await settlesAt(true, { syncState: 'unknown', suspectsHang: true });
     });
 
     it('lets a primary that reports its own loss outweigh the streams', async () => {

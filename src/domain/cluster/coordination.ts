@@ -93,6 +93,8 @@ export interface MemberReport {
   readonly progress?: string | undefined;
   /** Set while a slow promotion may still succeed. Each new `progress` then renews this member's claim. */
   readonly isPromoting?: boolean | undefined;
+  /** Set by a standby while pgcm on the primary seems stuck, and no new WAL arrives. */
+  readonly suspectsHang?: boolean | undefined;
   /** The ID of the build of pgcm that runs on this member. A report without it is from version 0.1.0 or older. */
   readonly build?: string | undefined;
   /** Why this member could not take over as the primary now. Absent if it could. At most 1000 characters. */

@@ -10,8 +10,8 @@ export interface PublishedTopology {
   /** Whether there is a working primary, and since when (RFC 3339). */
   readonly primary: { readonly state: 'up' | 'lost'; readonly name: string; readonly since: string };
   /**
-   * Equals `primary.since` while the primary counts as lost only because its pgcm is silent, and a standby still
-   * streams. A flag would not do: an earlier release would keep it forever.
+   * Equals `primary.since` while the primary counts as lost only because its pgcm is silent: a standby still streams,
+   * and none suspects a hang. A flag would not do: an earlier release would keep it forever.
    */
   readonly unreportedSince?: string | undefined;
   /** The longest time that the cluster manager needs to replace a lost primary, if known. */

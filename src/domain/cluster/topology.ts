@@ -28,6 +28,8 @@ export interface TopologyMember {
   readonly draining?: boolean | undefined;
   /** True if this standby must get no read-only clients at all, because it could give wrong answers. */
   readonly closed?: boolean | undefined;
+  /** See `MemberReport`. */
+  readonly suspectsHang?: boolean | undefined;
 }
 
 /** Which member is the primary. The cluster manager may also show no primary, or several primaries. */

@@ -68,6 +68,7 @@ export class Reporter {
       ...(local.badPage !== undefined && { badPage: local.badPage }),
       ...(local.progress !== undefined && { progress: local.progress }),
       ...(local.isPromoting === true && { isPromoting: true }),
+      ...(local.suspectsHang === true && { suspectsHang: true }),
       ...(isOldProgram === true && { isOldProgram }),
       ...(exposure !== undefined && { exposure }),
       ...(sortsOtherwise !== undefined && { sortsOtherwise }),

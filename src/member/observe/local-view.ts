@@ -29,6 +29,7 @@ export interface LocalView {
   readonly exposure?: Exposure;
   /** See `MemberReport`. */
   readonly sortsOtherwise?: string;
+  readonly suspectsHang?: boolean;
   readonly walEnd?: bigint | undefined;
   readonly walOffer?: bigint | undefined;
   readonly walOfferFrom?: bigint | undefined;

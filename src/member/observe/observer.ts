@@ -194,7 +194,11 @@ export class Observer {
     const { isOldProgram, exposure } = fitness;
     const code = { ...(isOldProgram && { isOldProgram }), ...(exposure && { exposure }) };
     const sorts = sorting && { sortsOtherwise: sorting.difference };
-    return { view, local: { ...local, advice, unfit: barred ?? unfit, ...code, ...sorts, ...wal.local } };
+    const hang = this.#primary.suspectsHang && { suspectsHang: true };
+    return {
+      view,
+      local: { ...local, advice, unfit: barred ?? unfit, ...code, ...sorts, ...hang, ...wal.local },
+    };
   }
 
   #isDonor({ host, port }: StreamSource): boolean {

@@ -89,10 +89,12 @@ export function correctedLoss(
 }
 
 function isOnlyUnreported(primary: string, { members, silenceTimeout }: Topology): boolean {
+  const streaming = members.filter(({ role, syncState }) => role === 'standby' && syncState !== 'unknown');
   return (
     silenceTimeout !== undefined &&
     members.some(({ name, online }) => name === primary && !online) &&
-    members.some(({ role, syncState }) => role === 'standby' && syncState !== 'unknown')
+    streaming.length > 0 &&
+    !streaming.some(({ suspectsHang }) => suspectsHang === true)
   );
 }
 

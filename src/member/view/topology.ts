@@ -80,6 +80,7 @@ function memberOf(
     unclean: false,
     ...(role === 'standby' && isDraining(report) ? { draining: true } : {}),
     ...(role === 'standby' && report?.sortsOtherwise !== undefined ? { closed: true } : {}),
+    ...(report?.suspectsHang === true ? { suspectsHang: true } : {}),
   };
 }
 

@@ -120,6 +120,11 @@ export class HostWatch {
     return this.#isQuiet;
   }
 
+  /** Whether the program behind the port is seconds behind with accepting the probes. */
+  get areProbesWaiting(): boolean {
+    return this.#queued.areWaiting;
+  }
+
   /** Whether the host is up, but the program behind the port accepts so few probes that they have filled its queue. */
   get isStuck(): boolean {
     return this.#queued.fullSince !== undefined;

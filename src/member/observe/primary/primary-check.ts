@@ -16,7 +16,12 @@ export interface PrimaryCheckOptions {
   readonly member: string;
   readonly shared: SharedState;
   readonly host: Pick<HostWatch, 'watch' | 'state'> &
-    Partial<Pick<HostWatch, 'heardAt' | 'presentFor' | 'silence' | 'isStuck' | 'stuckFor' | 'awakeFor'>>;
+    Partial<
+      Pick<
+        HostWatch,
+        'heardAt' | 'presentFor' | 'silence' | 'areProbesWaiting' | 'isStuck' | 'stuckFor' | 'awakeFor'
+      >
+    >;
   readonly opinion: Pick<SecondOpinion, 'isAnswered'>;
   /** The option hang-timeout. */
   readonly hang: Milliseconds;
@@ -82,6 +87,18 @@ export class PrimaryCheck {
         `its PostgreSQL was ${['primary', 'remains'].includes(state) ? 'gone' : state}`,
       since,
     };
+  }
+
+  /**
+   * The early warning of a hang that blocks pgcm on the primary too. The verdict comes only when the probes have filled
+   * its queue. This takes half of hang-timeout, so that the proxies know it by the time a login has timed out.
+   */
+  get suspectsHang(): boolean {
+    const { shared, host, hang, hasStalled } = this.#options;
+    if (host.areProbesWaiting !== true || shared.report(shared.trusted?.primary ?? '') !== undefined)
+      return false;
+    const withoutWal = Math.min(this.#streamedAt - this.#advanced.at, host.awakeFor ?? Infinity);
+    return withoutWal >= hang / 2 && hasStalled?.() !== true;
   }
 
   /** Called whenever this standby is seen to stream. */

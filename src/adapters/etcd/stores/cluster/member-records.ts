@@ -93,6 +93,9 @@ export const memberReport = new StoredRecord<MemberReport>(
       is_promoting: flag(
         "True during a slow promotion. Each new `progress` then renews the member's claim. Otherwise omitted.",
       ).optional(),
+      suspects_hang: flag(
+        'True on a standby while pgcm on the primary seems stuck, and no new WAL arrives. Otherwise omitted.',
+      ).optional(),
       build: text(
         100,
         'The build of pgcm on the member, as `pgcm version` shows it. Version 0.1.0 omits this field.',
@@ -258,6 +261,7 @@ export const memberReport = new StoredRecord<MemberReport>(
     'drain',
     'progress',
     'isPromoting',
+    'suspectsHang',
     'build',
     'unfit',
     'problem',

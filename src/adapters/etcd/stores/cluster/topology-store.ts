@@ -87,7 +87,7 @@ export const topology = new StoredRecord(
         since: date('The time at which the field `state` last changed.'),
       }).meta({ description: 'The primary.' }),
       unreported_since: date(
-        'Set in a native cluster while pgcm on the "lost" primary is silent, but a standby still streams. Outdated unless it equals `primary.since`.',
+        'Set in a native cluster while pgcm on the "lost" primary is silent, but a standby still streams, and none suspects a hang. Outdated unless it equals `primary.since`.',
       ).optional(),
       replaced_within_ms: duration(
         'The maximum time that the cluster manager needs to replace a lost primary. Omitted if unknown.',

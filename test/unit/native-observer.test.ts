@@ -478,6 +478,17 @@ describe('how a member judges the cluster state and chooses its next action', ()
         assert.equal(await suspectsAfter(0), false);
       });
 
+      it('a suspicion ends when the standby can no longer see whether WAL arrives', async () => {
+        assert.equal(await suspectsAfter(6_000), true);
+        host.role = { ...standby, receives: false };
+        assert.equal(await suspectsAfter(0), false);
+      });
+
+      it('a raised hang-timeout delays the suspicion, or a hold would expire before the failover', async () => {
+        host.hang = 60_000;
+        assert.deepEqual([await suspectsAfter(29_000), await suspectsAfter(1_000)], [false, true]);
+      });
+
       it('a standby has no suspicion if it could not have seen new WAL', async () => {
         host.role = { ...standby, receives: false };
         assert.equal(await suspectsAfter(6_000), false);

@@ -17,7 +17,7 @@ export interface WatchedHost {
 export interface OwnNetwork {
   /** The cluster's hosts, except this one. */
   others(): readonly WatchedHost[];
-  /** The ports of that host's other servers. On any further port, a firewall might refuse in the name of a dead host. */
+  /** The ports of PostgreSQL and etcd. On any further port, a firewall might refuse in the name of a dead host. */
   otherPorts(host: string): readonly number[];
   etcdHeardAt(): Milliseconds | undefined;
   /** How long the primary needs to answer through etcd, once its host is quiet. */

@@ -91,14 +91,19 @@ export class PrimaryCheck {
 
   /**
    * The early warning of a hang that blocks pgcm on the primary too. The verdict comes only when the probes have filled
-   * its queue. This takes half of hang-timeout, so that the proxies know it by the time a login has timed out.
+   * its queue. The warning grows with hang-timeout, as the verdict does, or a hold would expire before the failover.
    */
   get suspectsHang(): boolean {
     const { shared, host, hang, hasStalled } = this.#options;
-    if (host.areProbesWaiting !== true || shared.report(shared.trusted?.primary ?? '') !== undefined)
-      return false;
-    const withoutWal = Math.min(this.#streamedAt - this.#advanced.at, host.awakeFor ?? Infinity);
-    return withoutWal >= hang / 2 && hasStalled?.() !== true;
+    const isPgcmStuck =
+      host.areProbesWaiting === true && shared.report(shared.trusted?.primary ?? '') === undefined;
+    const wouldSeeWal = this.#running.last?.answer?.receives === true && hasStalled?.() !== true;
+    return isPgcmStuck && wouldSeeWal && this.#withoutWal >= hang / 2;
+  }
+
+  /** For how long this standby has been awake without getting new WAL. */
+  get #withoutWal(): Milliseconds {
+    return Math.min(monotonic() - this.#advanced.at, this.#options.host.awakeFor ?? Infinity);
   }
 
   /** Called whenever this standby is seen to stream. */
@@ -163,9 +168,8 @@ export class PrimaryCheck {
     const { host, hang } = this.#options;
     if (host.isStuck === true) {
       // A hanging disk can block the primary's commits and its pgcm, but no idle walsender. So only new WAL counts.
-      const withoutWal = Math.min(monotonic() - this.#advanced.at, host.awakeFor ?? Infinity);
       // No probe would notice a pause of that host now, so both times must outlast one.
-      return Math.min(withoutWal - hang, host.stuckFor ?? Infinity) >= extraSilence(host.silence);
+      return Math.min(this.#withoutWal - hang, host.stuckFor ?? Infinity) >= extraSilence(host.silence);
     }
     // A pause or a network fault also ends the stream, so only the time since the host's return counts.
     return Math.min(monotonic() - this.#streamedAt, host.presentFor ?? Infinity) >= hang;

@@ -224,9 +224,9 @@ exec ${binaries}/postgres "$@"`;
   }
 
   /** Freezes this member's pgcm and PostgreSQL. @returns a function that lets them continue */
-  async freeze(): Promise<() => void> {
+  async freeze(except: readonly number[] = []): Promise<() => void> {
     const thawPgcm = this.freezePgcm();
-    const servers = (await this.processes()).map(({ pid }) => pid);
+    const servers = (await this.processes()).map(({ pid }) => pid).filter((pid) => !except.includes(pid));
     for (const pid of servers) sendSignal(pid, 'SIGSTOP');
     return () => {
       thawPgcm();

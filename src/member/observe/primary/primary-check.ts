@@ -91,7 +91,7 @@ export class PrimaryCheck {
 
   /**
    * The early warning of a hang that blocks pgcm on the primary too. The verdict comes only when the probes have filled
-   * its queue. The warning grows with hang-timeout, as the verdict does, or a hold would expire before the failover.
+   * its queue. The warning moves with hang-timeout, as the verdict does, because a hold lasts only so long.
    */
   get suspectsHang(): boolean {
     const { shared, host, hang, hasStalled } = this.#options;

@@ -41,7 +41,13 @@ describe("PostgreSQL's regression suite on the primary, with backups and a poole
   after(() => hosts.end());
 
   it('has the results of a plain server with the same settings', async (test) => {
+    // The suite's plans need a VACUUM directly after a COPY to mark all pages as visible. A standby's feedback is up to
+    // a second old, and would prevent that.
+    await hosts.check('pg01', 'pgcm config set hot_standby_feedback=off', patient);
+    const holders = 'sql "SELECT count(xmin) FROM pg_replication_slots"';
+    await eventually(async () => (await primary.check(holders)) === '0');
     const { outputs, unexpected } = await runSuite(primary);
+    await hosts.check('pg01', 'pgcm config set hot_standby_feedback=on', patient);
     test.diagnostic(
       `${outputs.size} tests. Unexpected on the plain server: ${reference.unexpected || 'nothing'}`,
     );

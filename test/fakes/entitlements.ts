@@ -7,6 +7,8 @@ import type {
 import { PgcmError } from '../../src/domain/errors.js';
 import type { Revision } from '../../src/domain/routing/route.js';
 import { Followers } from './followers.js';
+import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
+import { asStored } from './stored.js';
 
 /** The failures that a test can inject into a write to etcd. */
 export type Fate =
@@ -58,7 +60,7 @@ export class FakeEntitlements implements EntitlementStore {
     this.#reading =
       record === undefined
         ? { kind: 'missing', revision: 0n }
-        : { kind: 'record', record, revision: this.#revision };
+        : { kind: 'record', record: asStored(entitlement, record), revision: this.#revision };
     this.#followers.tell(this.#reading);
   }
 

@@ -1,5 +1,7 @@
 import type { HistoryListing, HistoryStore } from '../../src/domain/stores.js';
 import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
+import { switchoverReport } from '../../src/adapters/etcd/stores/switchover/history-store.js';
+import { asStored } from './stored.js';
 
 /** A switchover report with default values. `parts` overrides some of them. */
 export function reportOf(id: string, parts: Partial<SwitchoverReport> = {}): SwitchoverReport {
@@ -36,7 +38,7 @@ export class FakeHistory implements HistoryStore {
 
   add(report: SwitchoverReport): Promise<void> {
     if (this.failure !== undefined) return Promise.reject(this.failure);
-    this.reports = [report, ...this.reports].slice(0, 100);
+    this.reports = [asStored(switchoverReport, report), ...this.reports].slice(0, 100);
     return Promise.resolve();
   }
 

@@ -1,6 +1,8 @@
 import { PgcmError } from '../../src/domain/errors.js';
 import type { MandateCheck, OnBehalfOf } from '../../src/domain/cluster/mandate.js';
 import type { FailoverLock, FoundLock, HeldLock, LockHolder, LockView } from '../../src/domain/stores.js';
+import { lockHolder } from '../../src/adapters/etcd/stores/switchover/lock-key.js';
+import { asStored } from './stored.js';
 
 interface Holding extends FoundLock {
   readonly lost: AbortController;
@@ -45,7 +47,8 @@ export class FakeLock implements FailoverLock, LockView, MandateCheck {
   take(holder: LockHolder | undefined, alive = true): Holding {
     this.#revision += 1n;
     const key = `/master/${this.#revision.toString(16)}`;
-    this.#holding = { holder, revision: this.#revision, key, lost: new AbortController(), alive };
+    const stored = holder && asStored(lockHolder, holder);
+    this.#holding = { holder: stored, revision: this.#revision, key, lost: new AbortController(), alive };
     return this.#holding;
   }
 

@@ -3,6 +3,8 @@ import type { HeldLock, PauseRequests } from '../../src/domain/stores.js';
 import type { PauseRequest } from '../../src/domain/cluster/switchover.js';
 import { Followers } from './followers.js';
 import type { FakeLock } from './lock.js';
+import { pauseRequest } from '../../src/adapters/etcd/stores/switchover/pause-requests.js';
+import { asStored } from './stored.js';
 
 /**
  * A fake of the etcd key through which a switchover asks all proxies to pause their clients. The key holds this
@@ -32,8 +34,8 @@ export class FakePauseRequests implements PauseRequests {
   put(request: PauseRequest | undefined): void {
     if (request === undefined && this.#request === undefined) return;
     this.#revision += 1n;
-    this.#request = request;
-    this.#followers.tell(request);
+    this.#request = request && asStored(pauseRequest, request);
+    this.#followers.tell(this.#request);
   }
 
   read(): Promise<PauseRequest | undefined> {

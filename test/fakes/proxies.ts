@@ -2,6 +2,8 @@ import type { ProxyListing, ProxyRegistry, Registration } from '../../src/domain
 import type { ProxyState, SeenProxy } from '../../src/domain/cluster/switchover.js';
 import { untilAborted } from '../../src/util/time/deadline.js';
 import { Followers } from './followers.js';
+import { proxyState } from '../../src/adapters/etcd/stores/cluster/proxy-registry.js';
+import { asStored } from './stored.js';
 
 /** Builds a ProxyState from default values and the overrides in `parts`. */
 export function proxyOf(id: string, parts: Partial<ProxyState> = {}): ProxyState {
@@ -34,7 +36,7 @@ export class FakeProxyRegistry implements ProxyRegistry {
   /** Registers a proxy or updates its state. */
   put(state: ProxyState): void {
     if (!this.#states.has(state.id)) this.see(state);
-    this.#states.set(state.id, state);
+    this.#states.set(state.id, asStored(proxyState, state));
     this.#followers.tell(this.#listing);
   }
 

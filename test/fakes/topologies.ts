@@ -3,6 +3,8 @@ import type { RouteChange, TopologyOutcome, TopologyStore } from '../../src/doma
 import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import { Followers } from './followers.js';
 import type { FakeRoutes } from './routes.js';
+import { topology as record } from '../../src/adapters/etcd/stores/cluster/topology-store.js';
+import { asStored } from './stored.js';
 
 /** A topology (the published state of all members) with default values. `parts` replaces some of these values. */
 export function topologyOf(primary = 'pg01', parts: Partial<PublishedTopology> = {}): PublishedTopology {
@@ -43,8 +45,8 @@ export class FakeTopologies implements TopologyStore {
   /** Simulates another process writing or deleting the topology. */
   put(topology: PublishedTopology | undefined): void {
     if (topology === undefined && this.current === undefined) return;
-    this.current = topology;
-    this.#followers.tell(topology);
+    this.current = topology && asStored(record, topology);
+    this.#followers.tell(this.current);
   }
 
   read(): Promise<PublishedTopology | undefined> {

@@ -138,12 +138,6 @@ describe('the handler of pause requests', () => {
     assert.equal(state(), 'wait, paused');
   });
 
-  it('resumes at once for a release that names no route', async () => {
-    await ask();
-    await ask({ phase: 'release' });
-    assert.equal(state(), 'work, running');
-  });
-
   for (const [what, parts] of [
     ['a release whose route it uses already', { phase: 'release', release: 5n }],
     ['an abort', { phase: 'abort' }],

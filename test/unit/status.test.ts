@@ -410,9 +410,9 @@ describe('the status of a healthy cluster', () => {
     assert.equal(json.well, true);
     assert.deepEqual(json.route, { address: '10.77.0.11', revision: '1', since: '2026-01-01T21:00:00Z' });
     assert.deepEqual(json.lock?.holder, holder);
-    assert.equal(json.request?.duration_ms, 25_000);
+    assert.equal(Object(json.request).duration_ms, 25_000);
     assert.equal(json.members[1]?.lag_bytes, 2_048);
-    assert.equal(json.history?.[0]?.id, 'run-0');
+    assert.equal(Object(json.history?.[0]).id, 'run-0');
   });
 
   it('takes route.since from the switchover history if etcd has no list of members', async () => {
@@ -447,7 +447,11 @@ describe('if all nodes are still supervised by the older tool pgsql-cluster-mana
   });
 
   it('roles are shown as unknown if the list of members in etcd still names the old primary', async () => {
-    const route = { address: '10.77.0.12', revision: routes.put('10.77.0.12'), appliedAt: '' };
+    const route = {
+      address: '10.77.0.12',
+      revision: routes.put('10.77.0.12'),
+      appliedAt: '2026-01-01T00:00:00Z',
+    };
     for (const id of ['app01', 'pg01']) proxies.put(proxyOf(id, { route }));
     const status = await look();
     assert.deepEqual(status.wrong, []);
@@ -467,7 +471,11 @@ describe('the section "Wrong" of the status', () => {
     [
       'a route that does not point to the primary',
       () => {
-        const route = { address: '10.77.0.13', revision: routes.put('10.77.0.13'), appliedAt: '' };
+        const route = {
+          address: '10.77.0.13',
+          revision: routes.put('10.77.0.13'),
+          appliedAt: '2026-01-01T00:00:00Z',
+        };
         for (const id of ['app01', 'pg01']) proxies.put(proxyOf(id, { route }));
       },
       /clients are sent to 10\.77\.0\.13, but the primary pg01 has the address 10\.77\.0\.11/,
@@ -509,7 +517,11 @@ describe('the section "Wrong" of the status', () => {
       'a proxy that uses an old revision of the published address',
       () => {
         routes.put('10.77.0.11');
-        proxies.put(proxyOf('pg01', { route: { address: '10.77.0.11', revision: 2n, appliedAt: '' } }));
+        proxies.put(
+          proxyOf('pg01', {
+            route: { address: '10.77.0.11', revision: 2n, appliedAt: '2026-01-01T00:00:00Z' },
+          }),
+        );
       },
       /^proxy app01: this proxy sends clients to 10\.77\.0\.11 \(revision 1\), but the published primary is 10\.77\.0\.11 \(revision 2\)/,
     ],
@@ -569,7 +581,7 @@ describe('the section "Wrong" of the status', () => {
       assert.equal(isWell(status), false);
       const json = readDocument(statusRecord, statusJson(status));
       assert.equal(json.well, false);
-      assert.deepEqual(json.proxies?.[0]?.hold, { kind, why });
+      assert.deepEqual(Object(json.proxies?.[0]).hold, { kind, why });
       assert.equal(json.wrong.length, 1);
     });
   }

@@ -17,7 +17,7 @@ beforeEach(() => void (stage = new Stage()));
 
 const paused = { kind: 'paused', request: 'test', attempt: 1 } as const;
 const writable = { inRecovery: false, timeline: 5, takesWrites: true };
-const newRoute = { address: '10.77.0.12', revision: 2n, appliedAt: '' };
+const newRoute = { address: '10.77.0.12', revision: 2n, appliedAt: '2026-01-01T00:00:00Z' };
 const everybody = ['app01', 'pg01', 'pg02', 'pg03'];
 
 function assertAllPaused(): void {

@@ -20,9 +20,9 @@ describe('the topology that a proxy uses', () => {
     });
     topologies.put(topologyOf());
     topologies.put(lost);
-    assert.equal(feed.latest.value, lost);
+    assert.deepEqual(feed.latest.value, lost);
     topologies.put(undefined);
-    assert.equal(feed.latest.value, lost);
+    assert.deepEqual(feed.latest.value, lost);
     assert.equal(log.of(events.topologyKept).length, 1);
     stop.abort();
     await running;
@@ -40,7 +40,7 @@ describe('the topology that a proxy uses', () => {
     assert.deepEqual([feed.latest.value, feed.newest.value], [restored, newest]);
     const next = topologyOf('pg03', { timeline: 3 });
     topologies.put(next);
-    assert.equal(feed.newest.value, next);
+    assert.deepEqual(feed.newest.value, next);
     stop.abort();
     await running;
   });

@@ -11,7 +11,7 @@ import { date, object, text } from '../json-record.js';
 import { keys } from '../keys.js';
 import { refuseNewer, StoredRecord } from '../stored-record.js';
 
-export const nodeState = new StoredRecord(
+export const nodeState = new StoredRecord<Readonly<Record<'name' | 'api' | 'version' | 'since', string>>>(
   'state of a node',
   16_384,
   object({

@@ -5,7 +5,7 @@ import { PgcmError } from '../../../../domain/errors.js';
 import { events } from '../../../../domain/events.js';
 import type { Log } from '../../../../domain/log.js';
 import type { ProxyListing, ProxyRegistry, Registration } from '../../../../domain/stores.js';
-import type { ProxyState, SeenProxy } from '../../../../domain/cluster/switchover.js';
+import type { ProxyPause, ProxyState, SeenProxy } from '../../../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../../../domain/time.js';
 import { LogOnce } from '../../../../util/tasks/log-once.js';
 import type { Etcd } from '../../client/client.js';
@@ -37,7 +37,7 @@ const kind = <const K extends string>(value: K, description: string): z.ZodLiter
 
 const attempt = count('The `attempt` of the pause request, if it has one.').optional();
 
-const pause = z
+const storedPause = z
   .discriminatedUnion('kind', [
     z.object({ kind: kind('running', 'This proxy is not paused for a switchover.') }),
     z.object({
@@ -55,6 +55,15 @@ const pause = z
     }),
   ])
   .meta({ description: 'Whether clients are paused for a switchover.' });
+
+const pause = z.codec(storedPause, z.custom<ProxyPause>(), {
+  decode: (stored) => {
+    if (!('closes_sessions' in stored)) return stored;
+    const { closes_sessions: closesSessions, ...rest } = stored;
+    return { ...rest, closesSessions };
+  },
+  encode: (value) => (value.kind === 'paused' ? { ...value, closes_sessions: value.closesSessions } : value),
+});
 
 const hold = z
   .discriminatedUnion('kind', [
@@ -74,7 +83,7 @@ const hold = z
       'Whether clients wait because the primary is lost. Older versions of pgcm do not write this field.',
   });
 
-export const proxyState = new StoredRecord(
+export const proxyState = new StoredRecord<ProxyState>(
   'proxy state',
   1_000_000,
   sparse(
@@ -245,7 +254,7 @@ export const proxyState = new StoredRecord(
   ),
 );
 
-export const seenProxy = new StoredRecord(
+export const seenProxy = new StoredRecord<SeenProxy>(
   'record of a registered proxy',
   4_096,
   sparse(

@@ -70,7 +70,7 @@ const member = z.codec(storedMember, z.custom<PublishedMember>(), {
   }),
 });
 
-export const topology = new StoredRecord(
+export const topology = new StoredRecord<PublishedTopology>(
   'topology',
   256_000,
   sparse(

@@ -48,7 +48,7 @@ const member = object({
   address: text(64, 'The address that clients connect to.'),
 });
 
-export const switchoverReport = new StoredRecord(
+export const switchoverReport = new StoredRecord<SwitchoverReport>(
   'switchover report',
   1_400_000,
   sparse(

@@ -15,7 +15,7 @@ import { keys } from '../keys.js';
 import { lockLostError } from './lock-key.js';
 import { EtcdHeldLock } from './lock.js';
 
-export const pauseRequest = new StoredRecord(
+export const pauseRequest = new StoredRecord<PauseRequest>(
   'pause request',
   4_096,
   sparse(

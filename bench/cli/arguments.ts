@@ -18,6 +18,7 @@ const options = {
   busy: { type: 'boolean', default: false },
   recycled: { type: 'string' },
   cold: { type: 'boolean', default: false },
+  warm: { type: 'boolean', default: false },
   report: { type: 'boolean', default: false },
   'report-seconds': { type: 'string', default: '10' },
   delay: { type: 'string' },
@@ -54,6 +55,7 @@ const onlyFor: readonly (readonly [Option, readonly string[]])[] = [
   ['busy', ['switchover']],
   ['recycled', ['switchover']],
   ['cold', ['switchover']],
+  ['warm', ['switchover']],
   ['report', ['switchover']],
   ['delay', ['switchover']],
   ['before', ['switchover']],
@@ -74,16 +76,16 @@ const onlyFor: readonly (readonly [Option, readonly string[]])[] = [
 
 /** At most one option of each list may be given. */
 const exclusive: readonly (readonly Option[])[] = [
-  ['pgbench', 'proxies', 'busy', 'report', 'recycled', 'cold'],
-  ['pgbench', 'proxies', 'busy', 'delay', 'cold'],
+  ['pgbench', 'proxies', 'busy', 'report', 'recycled', 'cold', 'warm'],
+  ['pgbench', 'proxies', 'busy', 'delay', 'cold', 'warm'],
   ['delay', 'backups'],
   ['equal-priority', 'delay'],
-  ['equal-priority', 'pgbench', 'proxies', 'busy', 'recycled', 'cold'],
-  ['flush', 'disks', 'delay', 'proxies', 'cold'],
-  ['cold', 'name'],
+  ['equal-priority', 'pgbench', 'proxies', 'busy', 'recycled', 'cold', 'warm'],
+  ['flush', 'disks', 'delay', 'proxies', 'cold', 'warm'],
+  ['cold', 'warm', 'name'],
   ['cold', 'tables'],
   ['cold', 'rate'],
-  ['recycled', 'cold', 'against', 'backups'],
+  ['recycled', 'cold', 'warm', 'against', 'backups'],
   ['pgbench', 'proxies', 'against', 'backups'],
   ['against', 'backups', 'name'],
   ['against', 'backups', 'keep'],
@@ -110,7 +112,7 @@ export function readOptions(args: readonly string[]): Arguments {
   if (isGiven('block') && !isGiven('against') && !values.backups)
     throw new UsageError('--block needs --against or --backups (see --help)');
   const needsNative = (
-    ['busy', 'backups', 'recycled', 'cold', 'flush', 'disks', 'equal-priority'] as const
+    ['busy', 'backups', 'recycled', 'cold', 'warm', 'flush', 'disks', 'equal-priority'] as const
   ).find(isGiven);
   if (needsNative !== undefined && (values.cluster ?? 'native') !== 'native')
     throw new UsageError(`--${needsNative} needs a native cluster (see --help)`);

@@ -29,8 +29,8 @@ export function speedOf(bench: string, values: Values): DiskSpeed | undefined {
 
 function hasCloudDisks(bench: string, values: Values): boolean {
   if (comparisons.includes(bench)) return true;
-  // --cold needs a real disk, --busy can outgrow a simulated one, and the hosts of --name would have to reboot.
-  const keepsDisks = values.cold || values.busy || values.name !== undefined;
+  // --cold and --warm need a real disk, --busy can outgrow a simulated one, and the hosts of --name would have to reboot.
+  const keepsDisks = values.cold || values.warm || values.busy || values.name !== undefined;
   return (bench === 'switchover' || bench === 'loss') && isInstalled(values) && !keepsDisks;
 }
 

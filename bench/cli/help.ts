@@ -81,7 +81,7 @@ Options of \`switchover\`
   --before SECONDS    how long the clients write before each switchover (3; with --pgbench: 10, --busy: 6, --against: 1)
   --after SECONDS     how long they write after it (3; with --pgbench: 10, --busy: 5, --against: 1)
   --equal-priority    take the raised priority from pgcm's daemons and etcd. On one machine, it starves the other hosts.
-                      Only in a native cluster, and not with --busy, --recycled, --cold, --delay, --pgbench or --proxies.
+                      Only in a native cluster, and not with --busy, --recycled, --cold, --warm, --delay, --pgbench or --proxies.
   --busy              run pgbench at full speed, with eager autovacuum. Only in a native cluster. The report contains:
           repairs             how often a member needed pg_rewind or a copy
           unprotected_ms      time after the promotion in which no standby may be promoted
@@ -89,6 +89,8 @@ Options of \`switchover\`
   --recycled N        each run is done twice: as usual, and with N recycled WAL files on the target
   --cold              measure pgbench's reads in the ten seconds after a switchover to a target with empty caches, on
                       a real disk. Each run is done twice: as usual, and with --no-checkpoint, which loads no pages.
+  --warm              fill 3 GB of shared_buffers, on a real disk. Each run is done twice: with new pooled connections,
+                      and with 16 that have read all of these buffers. Needs 16 GB of memory.
   --report            begin a long read-only transaction through PgBouncer just before each switchover
   --report-seconds N  how long this transaction takes (10)
   --delay TIME        delay each packet between the hosts of the cluster, for example by 2ms. A round trip takes
@@ -151,7 +153,7 @@ Options of \`switchover\`, \`loss\` and \`idle\`
                       neither has a native cluster with --delay or --proxies.
   --flush TIME        each flush of each host's disks takes this long, for example 5ms, and a power loss discards
                       unsynced data. Needs FUSE and loop devices. Only in a native cluster, and not with --delay,
-                      --proxies or --cold. With --name, hosts without losing disks get them, and reboot.
+                      --proxies, --cold or --warm. With --name, hosts without losing disks get them, and reboot.
                       Between the runs of \`loss\`, the lost host returns on fast disks.
   --agent NAME        only with Pacemaker: the resource agent that runs PostgreSQL, either pgcm or stock (pgcm);
                       stock means ocf:heartbeat:pgsql

@@ -18,6 +18,7 @@ import type { SwitchoverOptions } from '../switchover/switchover-run.js';
 import { benchWithPgbench, benchWithProxies, switchoverBenchmark } from '../switchover/switchover.js';
 import { withPlayground, type PlaygroundChoice } from '../cluster/with-playground.js';
 import { benchCold } from '../switchover/cold.js';
+import { benchWarm } from '../switchover/warm.js';
 import { benchRecycled } from '../switchover/recycled.js';
 import { benchSize } from '../size/size.js';
 import { isInstalled, speedOf, workloadOf } from './conditions.js';
@@ -62,6 +63,12 @@ export function benchOnPlayground(bench: Name, values: Values, output: Output): 
     const files = wholeNumber('recycled', values.recycled, 1);
     const options = { ...switchoverOptions(values, output), runs, files };
     return withPlayground(choice, (playground) => benchRecycled(playground, options));
+  }
+  if (values.warm) {
+    const options = { ...switchoverOptions(values, output), runs, gigabytes: 3 };
+    return withPlayground({ ...choice, installed: { isOnDisk: true } }, (playground) =>
+      benchWarm(playground, options),
+    );
   }
   if (values.cold) {
     const options = { ...output, runs, scale: scaleOf(values) };

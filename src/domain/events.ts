@@ -101,6 +101,7 @@ export const events = {
   checkpointError: 'checkpoint.error',
   preparationError: 'preparation.error',
   blockersWaiting: 'blockers.waiting',
+  connectionsRenewal: 'connections.renewal',
   pauseRetry: 'pause.retry',
   blockersTerminate: 'blockers.terminate',
   historyError: 'history.error',

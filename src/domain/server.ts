@@ -1,3 +1,4 @@
+import type { CutShutdown } from './cluster/preparation.js';
 import type { Located } from './cluster/topology.js';
 import { PgcmError } from './errors.js';
 import type { Milliseconds } from './time.js';
@@ -343,4 +344,7 @@ export interface OldPrimary {
    * @returns whether the shutdown was clean
    */
   shutDown(limit: Milliseconds, signal: AbortSignal, giveWay?: () => Promise<void>): Promise<boolean>;
+
+  /** Set if the last `shutDown` was not clean, and the cause is known. */
+  readonly lastCut?: CutShutdown | undefined;
 }

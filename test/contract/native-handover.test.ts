@@ -165,8 +165,27 @@ describe('a planned switchover of a native cluster', () => {
     await commitAsynchronously();
     await freeze(t, old, 'checkpointer');
     await run.migrate(target);
-    assert.deepEqual(await run.finish(target), { kind: 'streaming', already: false });
+    // The checkpoint has never begun.
+    const cut = { during: 'exits', written: 0 };
+    assert.deepEqual(await run.finish(target), { kind: 'streaming', already: false, cut });
     assert.equal(await count(target), rows);
+  });
+
+  it('says if the shutdown was cut short in its checkpoint, and how much that had written', async (t) => {
+    const run = await switchover(t, 1_500);
+    await old.ask(`CREATE UNLOGGED TABLE staging WITH (fillfactor = 10) AS
+      SELECT repeat('x', 420) FROM generate_series(1, 10000)`);
+    await run.prepare(target);
+    const pid = Number(await old.ask(`SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'`));
+    const written = (): number => Number(/wchar: (\d+)/.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))?.[1]);
+    const before = written();
+    const migrating = run.migrate(target);
+    await eventually(() => written() > before + 2 ** 20, { every: 1 });
+    sendSignal(pid, 'SIGSTOP');
+    await migrating;
+    const outcome = await run.finish(target);
+    assert.ok(outcome.kind === 'streaming' && outcome.cut !== undefined);
+    assert.deepEqual([outcome.cut.during, outcome.cut.written > 2 ** 20], ['checkpoint', true]);
   });
 
   it('returns to the old primary if the promotion hangs, and that promotion is never confirmed', async (t) => {

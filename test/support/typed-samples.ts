@@ -1,8 +1,14 @@
+import assert from 'node:assert/strict';
 import { fileURLToPath } from 'node:url';
 import { API, SignatureKind, TypeFlags, type Checker, type Program, type Type } from 'typescript/sync';
 import type { Draw } from './property.js';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
+
+function found<T>(value: T | undefined, what: string): T {
+  assert.ok(value, `the compiler does not know ${what}`);
+  return value;
+}
 
 /** Returns the value for a field whose type is too wide, such as a date in a string. Otherwise undefined. */
 export type Hint = (field: string, kind: 'string' | 'number', draw: Draw) => unknown;
@@ -19,9 +25,10 @@ export class TypedSamples {
   readonly #fields = new Map<number, readonly (readonly [string, Type])[]>();
 
   constructor(hint: Hint) {
-    const [project] = this.#api.createSnapshot({ openProjects: [`${root}tsconfig.json`] }).getProjects();
-    this.#program = project!.program;
-    this.#checker = project!.checker;
+    const snapshot = this.#api.createSnapshot({ openProjects: [`${root}tsconfig.json`] });
+    const project = found(snapshot.getProjects()[0], 'tsconfig.json');
+    this.#program = project.program;
+    this.#checker = project.checker;
     this.#hint = hint;
   }
 
@@ -31,28 +38,34 @@ export class TypedSamples {
 
   /** The type of a constant that `file` exports, or the interface of that name. */
   exported(file: string, name: string): Type {
-    const module = this.#checker.getSymbolAtLocation(this.#program.getSourceFile(root + file)!)!;
-    const symbol = this.#checker.getExportsOfModule(module).find((one) => one.name === name)!;
+    const module = found(
+      this.#checker.getSymbolAtLocation(found(this.#program.getSourceFile(root + file), file)),
+      file,
+    );
+    const symbol = found(
+      this.#checker.getExportsOfModule(module).find((one) => one.name === name),
+      name,
+    );
     return /^[A-Z]/.test(name)
       ? this.#checker.getDeclaredTypeOfSymbol(symbol)
       : this.#checker.getTypeOfSymbol(symbol);
   }
 
   fields(type: Type): readonly (readonly [string, Type])[] {
-    const found =
+    const fields =
       this.#fields.get(type.id) ??
       type.getProperties().map((field) => [field.name, this.#checker.getTypeOfSymbol(field)] as const);
-    this.#fields.set(type.id, found);
-    return found;
+    this.#fields.set(type.id, fields);
+    return fields;
   }
 
   /** The parameters of a method, and its result without the promise. */
   method(type: Type, name: string): { parameters: readonly (readonly [string, Type])[]; result: Type } {
-    const method = new Map(this.fields(type)).get(name)!.getNonNullableType();
-    const signature = this.#checker.getSignaturesOfType(method, SignatureKind.Call)[0]!;
+    const method = found(new Map(this.fields(type)).get(name), name).getNonNullableType();
+    const signature = found(this.#checker.getSignaturesOfType(method, SignatureKind.Call)[0], name);
     return {
       parameters: signature.getParameters().map((one) => [one.name, this.#checker.getTypeOfSymbol(one)]),
-      result: this.#checker.getAwaitedType(this.#checker.getReturnTypeOfSignature(signature))!,
+      result: found(this.#checker.getAwaitedType(this.#checker.getReturnTypeOfSignature(signature)), name),
     };
   }
 

@@ -49,6 +49,7 @@ describe('the options of the benchmarks', () => {
       'loss --flush 5ms': 'slow',
       'peers --disks memory': undefined,
       'switchover --cold': undefined,
+      'switchover --warm': undefined,
       'loss --cluster pacemaker': undefined,
       'loss --name x': undefined,
     };

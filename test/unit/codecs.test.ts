@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
+import type { Type } from 'typescript/sync';
 import { keys } from '../../src/adapters/etcd/stores/keys.js';
 import { StoredRecord } from '../../src/adapters/etcd/stores/stored-record.js';
 import { nodeApi } from '../../src/adapters/grpc/client.js';
@@ -61,7 +62,9 @@ function assertSame(path: string, received: unknown, sent: unknown): void {
   const [got, wanted] = [new Map(flat(received, path)), new Map(flat(sent, path))];
   const changed = [...new Set([...got.keys(), ...wanted.keys()])]
     .filter((field) => !isDeepStrictEqual(got.get(field), wanted.get(field)))
-    .map((field) => `${field} was sent as ${wanted.get(field)}, and came as ${got.get(field)}`);
+    .map(
+      (field) => `${field} was sent as ${String(wanted.get(field))}, and came as ${String(got.get(field))}`,
+    );
   assert.deepEqual(changed, []);
 }
 
@@ -77,38 +80,42 @@ const records = sources.flatMap(({ file, text }) =>
   })),
 );
 
-// oxlint-disable-next-line no-explicit-any
-type Rule = (sample: any, draw: Draw) => unknown;
+type Fields = Record<string, unknown>;
+type Rule = (sample: Fields, draw: Draw) => unknown;
 
 /** Rules between fields, which their types do not state. */
 const rules: Readonly<Record<string, Rule>> = {
-  pauseRequest: (one) => (one.phase === 'release' ? one : { ...one, release: undefined }),
+  pauseRequest: (one) => (one['phase'] === 'release' ? one : { ...one, release: undefined }),
   // A member is closed or draining, and both stand for a role.
   topology: (one, draw) => ({
     ...one,
-    members: one.members.map(({ draining, closed, ...member }: Record<string, unknown>) =>
+    members: (one['members'] as Fields[]).map(({ draining, closed, ...member }) =>
       draw.one(member, { ...member, role: 'standby', draining }, { ...member, role: 'unknown', closed }),
     ),
   }),
   // Only a later release writes an unknown operation.
-  operationRecord: (one) => (one.kind === 'unknown' ? undefined : one),
-  'pause.order': (one) => (one.expiry === 'never' ? { ...one, expiry: 3_600_000 } : one),
+  operationRecord: (one) => (one['kind'] === 'unknown' ? undefined : one),
+  'pause.order': (one) => (one['expiry'] === 'never' ? { ...one, expiry: 3_600_000 } : one),
 };
+
+function made(field: string, type: Type, draw: Draw): unknown {
+  const [sample, rule] = [types.sample(type, field, draw), rules[field]];
+  return rule === undefined ? sample : rule(sample as Fields, draw);
+}
 
 describe('a record in etcd comes back with all of its fields', () => {
   it('finds the records', () => assert.ok(records.length >= 35, `only ${records.length}`));
 
   for (const { file, name, whole } of records) {
-    it(`${name ?? file}`, async () => {
+    it(name ?? file, async () => {
       assert.ok(name, `export the record in ${file}, so that this test finds it`);
       // Without a type argument, the type is that of the schema, and so lacks whatever the schema lacks.
       assert.doesNotMatch(whole, /StoredRecord\(/, `name the type that ${name} stores`);
-      const record: unknown = (await import(new URL(`dist/${file.slice(0, -2)}js`, root).href))[name];
+      const record = ((await import(new URL(`dist/${file.slice(0, -2)}js`, root).href)) as Fields)[name];
       assert.ok(record instanceof StoredRecord);
       const type = types.method(types.exported(file, name), 'parse').result;
       await forAll(60, (draw) => {
-        const sample = types.sample(type, name, draw);
-        const value = name in rules ? rules[name]!(sample, draw) : sample;
+        const value = made(name, type, draw);
         if (value === undefined) return;
         // This key admits every format.
         assertSame(name, record.parse(Buffer.from(record.stored(value)), keys.repositories), value);
@@ -130,24 +137,20 @@ describe('a gRPC call arrives with all of its fields, and so does its answer', (
       const sent = parameters.filter(([parameter]) => parameter !== 'signal');
       let answer: unknown;
       let received: unknown[] = [];
-      const handle = async (...given: unknown[]): Promise<unknown> => {
+      const handle = (...given: unknown[]): Promise<unknown> => {
         received = given.slice(0, sent.length);
-        return answer;
+        return Promise.resolve(answer);
       };
       const served = await serve({ [name]: handle }, `unix:${join(folder, rpc)}`);
       const api = nodeApi(served.endpoint);
       t.after(() => (api.close(), served.stop()));
       await forAll(20, async (draw) => {
-        const made = (field: string, type: typeof result): unknown => {
-          const sample = types.sample(type, field, draw);
-          return rules[field]?.(sample, draw) ?? sample;
-        };
-        answer = made(name, result);
-        const values = new Map(sent.map(([one, type]) => [one, made(`${name}.${one}`, type)]));
+        answer = made(name, result, draw);
+        const values = new Map(sent.map(([one, type]) => [one, made(`${name}.${one}`, type, draw)]));
         const given = types
           .method(client, name)
           .parameters.map(([one]) => values.get(one) ?? (one === 'signal' ? never : 30_000));
-        const back: unknown = await Reflect.apply(Reflect.get(api, name), api, given);
+        const back = await (Reflect.get(api, name) as (...all: unknown[]) => Promise<unknown>)(...given);
         assertSame(`${name}()`, received, [...values.values()]);
         assertSame(name, back, answer);
       });

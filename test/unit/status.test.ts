@@ -410,9 +410,9 @@ describe('the status of a healthy cluster', () => {
     assert.equal(json.well, true);
     assert.deepEqual(json.route, { address: '10.77.0.11', revision: '1', since: '2026-01-01T21:00:00Z' });
     assert.deepEqual(json.lock?.holder, holder);
-    assert.equal(Object(json.request).duration_ms, 25_000);
+    assert.equal((json.request as { duration_ms: number }).duration_ms, 25_000);
     assert.equal(json.members[1]?.lag_bytes, 2_048);
-    assert.equal(Object(json.history?.[0]).id, 'run-0');
+    assert.equal((json.history as { id: string }[])[0]?.id, 'run-0');
   });
 
   it('takes route.since from the switchover history if etcd has no list of members', async () => {
@@ -581,7 +581,7 @@ describe('the section "Wrong" of the status', () => {
       assert.equal(isWell(status), false);
       const json = readDocument(statusRecord, statusJson(status));
       assert.equal(json.well, false);
-      assert.deepEqual(Object(json.proxies?.[0]).hold, { kind, why });
+      assert.deepEqual((json.proxies as { hold: unknown }[])[0]?.hold, { kind, why });
       assert.equal(json.wrong.length, 1);
     });
   }

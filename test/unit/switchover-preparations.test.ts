@@ -3,8 +3,11 @@ import { beforeEach, describe, it } from 'node:test';
 import type { NodeApi } from '../../src/domain/cluster/node-api.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
+import { warmTarget } from '../../src/operations/switchover/preparations.js';
+import { checkupWith } from '../fakes/checkup.js';
+import { Stage } from '../fakes/switchover-stage.js';
 import { FakeLog } from '../fakes/log.js';
-import { order, run } from '../fakes/switchover-run.js';
+import { never, order, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -52,6 +55,24 @@ describe('the preparations for a switchover', () => {
   it('leave the cache alone with --no-checkpoint', async () => {
     assert.equal((await switchOver(undefined, { checkpointTimeout: 'skip' })).status, 0);
     assert.deepEqual(calls, ['flush pg01 0', 'flush pg02 0', 'ready-wal pg02 0', 'fill-rest pg01 0']);
+  });
+
+  it('give the cache more time on a larger server', async () => {
+    const limits = async (value: string): Promise<readonly unknown[]> => {
+      const checkup = checkupWith({ settings: [{ name: 'shared_buffers', value }] });
+      const stage = new Stage().native();
+      const native = stage.inspections.get('pg01') ?? assert.fail();
+      stage.inspections.set('pg01', (found) => ({ ...native(found), checkup }));
+      const given: unknown[] = [];
+      const prepareMove: NodeApi['prepareMove'] = (_work, _mandate, limit) =>
+        Promise.resolve(cached).finally(() => given.push(limit));
+      for (const api of stage.state.apis) Object.assign(api, { prepareMove });
+      await stage.afterLock();
+      await warmTarget(stage.state, never);
+      return given;
+    };
+    assert.deepEqual(await limits('128MB'), [10_000, 10_000]);
+    assert.deepEqual(await limits('64GB'), [138_000, 138_000]);
   });
 
   it('may fail, which is only a warning', async () => {

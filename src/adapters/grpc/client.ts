@@ -17,6 +17,7 @@ import {
   endSessionsResponse,
   healthCheckResponse,
   mandateMessage,
+  mappedBuffersResponse,
   MEMBER,
   migrateResponse,
   parseMessage,
@@ -121,6 +122,7 @@ type Observer =
   | 'inspect'
   | 'unloggedTables'
   | 'forecastMove'
+  | 'mappedBuffers'
   | 'rehearse'
   | 'recordSeen'
   | 'recovery'
@@ -150,6 +152,8 @@ function observers(call: Call): Pick<NodeApi, Observer> {
     },
     forecastMove: async (member, timeout, signal) =>
       (await call('forecast_move', { member }, forecastResponse, timeout, signal)).findings,
+    mappedBuffers: (pids, timeout, signal) =>
+      call('mapped_buffers', { pids }, mappedBuffersResponse, timeout, signal),
     rehearse: (maxAge, timeout, signal) =>
       call('rehearse', rehearseRequest.encode({ maxAge }), rehearseResponse, timeout, signal),
     async recordSeen(timeout, signal) {
@@ -234,8 +238,14 @@ function changers(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close' | Obser
         ...mandateMessage(mandate),
       };
       const answer = await call('rejoin', request, rejoinResponse, extendedBy(timeout, ANSWER_GRACE), signal);
+      const { already, was_clean: wasClean, cut_during: during, cut_written: written } = answer;
       return answer.streaming
-        ? { kind: 'streaming', already: answer.already, ...(answer.was_clean && { wasClean: true }) }
+        ? {
+            kind: 'streaming',
+            already,
+            ...(wasClean && { wasClean }),
+            ...(during && { cut: { during, written } }),
+          }
         : { kind: 'refused', why: answer.why, commands: answer.commands };
     },
   };

@@ -16,6 +16,7 @@ import {
   anyMessage,
   checkpointRequest,
   MEMBER,
+  mappedBuffersRequest,
   endSessionsRequest,
   migrateRequest,
   parseMessage,
@@ -121,6 +122,11 @@ function observers(node: Partial<NodeService>, unary: Unary): Handlers {
         serviceWith(node, 'forecastMove', call).forecastMove?.(member, on),
       );
       return forecastResponse.encode({ findings: findings ?? [] });
+    }),
+    mapped_buffers: unary('mapped_buffers', mappedBuffersRequest, async ({ pids }, _signal, call, caller) => {
+      // The numbers could be those of any process.
+      requireOperator(caller, 'mapped_buffers');
+      return (await serviceWith(node, 'mappedBuffers', call).mappedBuffers?.(pids)) as object;
     }),
     rehearse: unary('rehearse', rehearseRequest, async ({ maxAge }, signal, call) => {
       const found = await serviceWith(node, 'rehearse', call).rehearse?.(maxAge, signal);
@@ -282,6 +288,8 @@ function rejoinMessage(outcome: RejoinOutcome): object {
         why: '',
         commands: [],
         was_clean: outcome.wasClean === true,
+        cut_during: outcome.cut?.during ?? '',
+        cut_written: outcome.cut?.written ?? 0,
       }
     : { streaming: false, already: false, why: outcome.why, commands: outcome.commands };
 }

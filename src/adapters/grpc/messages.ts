@@ -94,6 +94,8 @@ export const endSessionsRequest = z.object({
   timeout_ms: moment,
   mandate: neededMandate,
 });
+export const mappedBuffersRequest = z.object({ pids });
+export const mappedBuffersResponse = z.object({ bytes: int64, exiting: z.number().int() });
 export const rejoinRequest = z.object({
   primary: name.min(1),
   address: z.string().max(64),
@@ -152,6 +154,8 @@ export const rejoinResponse = z.object({
   why: z.string(),
   commands: z.array(z.string()).max(64),
   was_clean: z.boolean(),
+  cut_during: z.enum(['exits', 'checkpoint']).optional().catch(undefined),
+  cut_written: int64,
 });
 
 export const anyMessage = z.object({});

@@ -1,3 +1,4 @@
+import { mappedBuffers } from '../../adapters/postgres/process/mapped-buffers.js';
 import { PauseManager } from '../../adapters/pgbouncer/pausing/pause-manager.js';
 import type { Address } from '../../domain/address.js';
 import type { Doctor } from '../../domain/checks/checkup.js';
@@ -113,6 +114,7 @@ export function superviseDaemon(outside: SuperviseAdapters): SuperviseDaemon {
     gate,
     doctor,
     recordSeen,
+    mappedBuffers,
     log,
     prefer: (name) => replication.prefer(name),
     ...rejoin,

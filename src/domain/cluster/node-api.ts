@@ -8,7 +8,7 @@ import type { Mandate } from './mandate.js';
 import type { Limit, Milliseconds } from '../time.js';
 import type { BundlePart } from '../operations/upgrade.js';
 import type { MemberRehearsal } from '../checks/rehearsal.js';
-import type { CachedRelation, Preparation } from './preparation.js';
+import type { CachedRelation, CutShutdown, MappedBuffers, Preparation } from './preparation.js';
 
 export interface PartHealth {
   /** The checked component: `pgbouncer`, `postgres`, `etcd`, or the name of the cluster manager. */
@@ -91,7 +91,12 @@ export type RejoinOutcome =
    * The old primary is a standby now, and receives WAL. `already` is true if it was a standby before the request.
    * `wasClean` is set if it had shut down before the promotion. See `Topology.handsOver`.
    */
-  | { readonly kind: 'streaming'; readonly already: boolean; readonly wasClean?: true }
+  | {
+      readonly kind: 'streaming';
+      readonly already: boolean;
+      readonly wasClean?: true;
+      readonly cut?: CutShutdown;
+    }
   /** The old primary did not become a standby: its data may have diverged, or it still runs as a primary. */
   | { readonly kind: 'refused'; readonly why: string; readonly commands: readonly string[] };
 
@@ -106,6 +111,8 @@ export interface NodeService {
   unloggedTables(signal: AbortSignal): Promise<UnloggedTables>;
   /** See `ClusterControl.forecast`. */
   forecastMove?(member: string, signal: AbortSignal): Promise<readonly Finding[]>;
+  /** Only if PostgreSQL runs on this host. */
+  mappedBuffers?(pids: readonly number[]): Promise<MappedBuffers>;
   /** Returns the newest version of the entitlement record that this node has ever seen. */
   recordSeen(signal: AbortSignal): Promise<SeenRecord | undefined>;
   /** Takes the caller's signed notice of a recovery, and returns this node's. An empty text means none. */
@@ -180,6 +187,11 @@ export interface NodeApi {
     timeout: Limit,
     signal: AbortSignal,
   ) => Promise<readonly Finding[]>;
+  readonly mappedBuffers?: (
+    pids: readonly number[],
+    timeout: Limit,
+    signal: AbortSignal,
+  ) => Promise<MappedBuffers>;
   recordSeen(timeout: Limit, signal: AbortSignal): Promise<SeenRecord | undefined>;
   recovery?(notice: string, timeout: Limit, signal: AbortSignal): Promise<string>;
   upgradeFile?(part: BundlePart, timeout: Limit, signal: AbortSignal): Promise<Buffer | undefined>;

@@ -43,3 +43,18 @@ export const MOST_PARTS = 65_536;
 
 /** @returns the result of `list-cache`. For the other tasks, the list is empty. */
 export type Prepare = (preparation: Preparation, signal: AbortSignal) => Promise<readonly CachedRelation[]>;
+
+/** What some backends still have to give back to the kernel before they are gone. */
+export interface MappedBuffers {
+  /** The shared memory that each of them has touched, added up. */
+  readonly bytes: number;
+  /** How many are giving theirs back now. */
+  readonly exiting: number;
+}
+
+/** Where a shutdown that was cut short has spent most of its time. */
+export interface CutShutdown {
+  readonly during: 'exits' | 'checkpoint';
+  /** The bytes that the checkpointer had written by then. */
+  readonly written: number;
+}

@@ -1,5 +1,6 @@
 import type { CoordinationStore } from '../../domain/cluster/coordination.js';
 import type { MoveRequest } from '../../domain/cluster/move-request.js';
+import type { CutShutdown } from '../../domain/cluster/preparation.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
@@ -130,6 +131,7 @@ export class Handover {
       switchover: id,
       to,
       clean: last.isClean,
+      ...(postgres.lastCut && { cut_during: postgres.lastCut.during }),
       elapsed_ms: Math.round((ended ?? monotonic()) - began),
     };
     const late = `PostgreSQL did not shut down within ${formatDuration(handover)} (handover-timeout), so pgcm has stopped it immediately. No commit is lost, but it may need a repair`;
@@ -147,5 +149,9 @@ export class Handover {
   /** Whether this member has shut down in time for that switchover, so that its WAL cannot have diverged. */
   wasClean(switchover: string): boolean {
     return this.#last?.id === switchover && this.#last.isClean === true;
+  }
+
+  cutOf(switchover: string): CutShutdown | undefined {
+    return this.#last?.id === switchover ? this.#options.postgres.lastCut : undefined;
   }
 }

@@ -35,7 +35,12 @@ import type { Rejoin } from './rejoin.js';
 import type { ClusterWatch } from '../observe/cluster-watch.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { SharedQuestions } from '../../util/tasks/shared-questions.js';
-import type { CachedRelation, Preparation, Prepare } from '../../domain/cluster/preparation.js';
+import type {
+  CachedRelation,
+  MappedBuffers,
+  Preparation,
+  Prepare,
+} from '../../domain/cluster/preparation.js';
 
 export interface SuperviseParts extends NodeParts {
   readonly prefer?: (member: string | undefined) => void;
@@ -46,8 +51,9 @@ export interface SuperviseParts extends NodeParts {
   readonly recordSeen: NodeService['recordSeen'];
   readonly upgradeFile?: NodeService['upgradeFile'];
   readonly rehearse?: NodeService['rehearse'];
+  readonly mappedBuffers?: (pids: readonly number[]) => MappedBuffers;
   /** Only in a native cluster. */
-  readonly handover?: Pick<Handover, 'untilReplayed' | 'wasClean'> | undefined;
+  readonly handover?: Pick<Handover, 'untilReplayed' | 'wasClean' | 'cutOf'> | undefined;
   /** Only in a native cluster. */
   readonly prepare?: Prepare | undefined;
   /** Only if pgcm runs PostgreSQL. */
@@ -111,6 +117,10 @@ export class SuperviseNode implements NodeService {
 
   async forecastMove(member: string, signal: AbortSignal): Promise<readonly Finding[]> {
     return (await this.#parts.manager.forecast?.(member, signal)) ?? [];
+  }
+
+  mappedBuffers(pids: readonly number[]): Promise<MappedBuffers> {
+    return Promise.resolve(this.#parts.mappedBuffers?.(pids) ?? { bytes: 0, exiting: 0 });
   }
 
   async rehearse(maxAge: Milliseconds, signal: AbortSignal): Promise<MemberRehearsal> {
@@ -281,7 +291,9 @@ export class SuperviseNode implements NodeService {
     const { rejoin, gate, handover } = this.#parts;
     const outcome = await rejoin.run(order, () => gate.pass(mandate, signal), signal);
     const wasClean = handover?.wasClean(mandate.switchover) === true;
-    return outcome.kind === 'streaming' && wasClean ? { ...outcome, wasClean } : outcome;
+    const cut = handover?.cutOf(mandate.switchover);
+    if (outcome.kind !== 'streaming') return outcome;
+    return { ...outcome, ...(wasClean && { wasClean }), ...(cut && { cut }) };
   }
 }
 

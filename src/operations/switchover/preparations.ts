@@ -3,6 +3,8 @@ import type { CachedRelation, PreparationTask } from '../../domain/cluster/prepa
 import { describeError, hasCode } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { primaryNode, valueOf } from '../../checks/observe.js';
+import { parseSize } from '../../util/text/sizes.js';
 import { handsOver, planOf, type SwitchoverContext } from './context.js';
 import { apiOf, mandateOf } from './nodes.js';
 import { exchangeDelay } from './pausing/pace.js';
@@ -11,6 +13,8 @@ import { notice } from '../../domain/checks/finding.js';
 interface Task {
   readonly on: 'primary' | 'target';
   readonly limit: Milliseconds;
+  /** More time for each GB of shared_buffers. */
+  readonly perGigabyte?: Milliseconds;
   /** Completes the sentence "pgcm could not". */
   readonly what: string;
   readonly cost: string;
@@ -25,8 +29,20 @@ const LONGER = 'clients may wait longer';
 type Saving = Exclude<PreparationTask, 'flush'>;
 
 const tasks: Readonly<Record<Saving, Task>> = {
-  'list-cache': { on: 'primary', limit: 10_000, what: 'list the cached pages', cost: COLD },
-  'load-cache': { on: 'target', limit: 10_000, what: "load all of the primary's cached pages", cost: COLD },
+  'list-cache': {
+    on: 'primary',
+    limit: 10_000,
+    perGigabyte: 2_000,
+    what: 'list the cached pages',
+    cost: COLD,
+  },
+  'load-cache': {
+    on: 'target',
+    limit: 10_000,
+    perGigabyte: 2_000,
+    what: "load all of the primary's cached pages",
+    cost: COLD,
+  },
   'fill-most': { on: 'primary', limit: 5_000, what: 'fill the WAL segment', cost: LONGER },
   'ready-wal': { on: 'target', limit: 10_000, what: 'prepare the next WAL segments', cost: LONGER },
   'fill-rest': { on: 'primary', limit: 2_000, what: 'fill the WAL segment', cost: LONGER },
@@ -43,14 +59,14 @@ export async function prepareFor(
   cached: readonly CachedRelation[] = [],
 ): Promise<readonly CachedRelation[]> {
   if (!handsOver(context) || planOf(context).withoutLogin === true) return [];
-  const { on, limit, what, cost } = tasks[task];
+  const { on, limit, perGigabyte = 0, what, cost } = tasks[task];
   const node = planOf(context)[on];
   try {
     return (
       (await apiOf(context, node).prepareMove?.(
         { task, cached },
         mandateOf(context),
-        limit + FILL_EXCHANGES * exchangeDelay(context),
+        limit + perGigabyte * gigabytesOfBuffers(context) + FILL_EXCHANGES * exchangeDelay(context),
         signal,
       )) ?? []
     );
@@ -68,6 +84,13 @@ export async function prepareFor(
     context.findings = [...context.findings, found];
     return [];
   }
+}
+
+function gigabytesOfBuffers({ facts }: SwitchoverContext): number {
+  const primary = facts && primaryNode(facts);
+  const settings = primary && valueOf(primary.inspection)?.checkup?.server?.settings;
+  const size = parseSize(settings?.find(({ name }) => name === 'shared_buffers')?.value ?? '0');
+  return size.ok ? Math.floor(size.value / 2 ** 30) : 0;
 }
 
 /** Lets the target read what the primary has in its cache. Once is enough for a switchover. */

@@ -9,7 +9,7 @@ import { readyWal } from './future-segments.js';
 import { testFlushes } from './test-flushes.js';
 
 /** The caller has a shorter limit, and cancels the work. This one ends it if the caller's host is gone. */
-const LIMIT: Milliseconds = 120_000;
+const LIMIT: Milliseconds = 3_600_000;
 
 /** See `Prepare`. */
 export function prepare(

@@ -79,7 +79,10 @@ export async function stopWithin(
   limit: Milliseconds,
   senders: Senders,
   signal: AbortSignal,
-  giveWay?: () => Promise<void>,
+  {
+    giveWay,
+    onLate,
+  }: { readonly giveWay?: (() => Promise<void>) | undefined; readonly onLate?: () => void } = {},
 ): Promise<boolean> {
   const { dataDirectory, binDir, local } = options;
   const postmaster = await findPostmaster(dataDirectory);
@@ -94,6 +97,7 @@ export async function stopWithin(
       terminate(senders.others);
       await untilGone(postmaster, Math.min(SIGNAL_INTERVAL, end - monotonic()), signal, undefined, every);
     }
+    if (isAlive(postmaster)) onLate?.();
     // A postmaster that was killed leaves this file, and children that must be killed at once.
     if ((await ifExists(stat(join(dataDirectory, 'postmaster.pid')))) === undefined) await giveWay?.();
   }

@@ -1,5 +1,6 @@
 import { constants, setPriority } from 'node:os';
 import { z } from 'zod';
+import type { CutShutdown } from '../../../domain/cluster/preparation.js';
 import { slotOf } from '../../../domain/replication/entitlement.js';
 import type { OldPrimary, Upstream } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
@@ -13,6 +14,7 @@ import { askMember } from '../wal/primary-wal.js';
 import { findProcess, isAlive, type DataProcess } from '../process/processes.js';
 import { quoteText } from '../settings/settings.js';
 import { stopWithin, type Senders } from '../process/stop.js';
+import { ShutdownWatch } from './shutdown-watch.js';
 
 /** Writes WAL, but changes no table. A commit without WAL would neither be flushed nor wait for a standby. */
 const MESSAGE = `pg_logical_emit_message(true, 'pgcm', 'switchover')`;
@@ -33,6 +35,8 @@ export class LocalOldPrimary implements OldPrimary {
   /** The walsenders that did not serve the target at the last `drain`. */
   #senders = NO_SENDERS;
   #archivers: readonly DataProcess[] = [];
+  #checkpointer: number | undefined;
+  lastCut: CutShutdown | undefined;
 
   constructor(options: ServerOptions, onStop: () => void) {
     this.#options = options;
@@ -78,7 +82,8 @@ export class LocalOldPrimary implements OldPrimary {
       `SELECT ${synchronous}, ${MESSAGE},
               ARRAY(SELECT pid FROM pg_stat_get_wal_senders() WHERE pid <> ${senderOf(target)}) AS others,
               ARRAY(SELECT active_pid FROM pg_replication_slots s WHERE active AND ${IS_COPIED}) AS copied,
-              ARRAY(SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'archiver') AS archivers`,
+              ARRAY(SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'archiver') AS archivers,
+              ARRAY(SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'checkpointer') AS checkpointers`,
       signal,
     );
     this.#senders = {
@@ -86,14 +91,20 @@ export class LocalOldPrimary implements OldPrimary {
       copied: processesIn(row?.['copied']),
     };
     this.#archivers = processesIn(row?.['archivers']);
+    this.#checkpointer = processesIn(row?.['checkpointers'])[0]?.pid;
   }
 
-  shutDown(limit: Milliseconds, signal: AbortSignal, giveWay?: () => Promise<void>): Promise<boolean> {
+  async shutDown(limit: Milliseconds, signal: AbortSignal, giveWay?: () => Promise<void>): Promise<boolean> {
     const senders = this.#senders;
     this.#senders = NO_SENDERS;
     this.#onStop();
     for (const archiver of this.#archivers.filter(isAlive)) yieldProcessor(archiver);
-    return stopWithin(this.#options, limit, senders, signal, giveWay);
+    const watch = new ShutdownWatch(this.#options.dataDirectory, this.#checkpointer);
+    this.#checkpointer = this.lastCut = undefined;
+    const onLate = (): void => watch.noteCut();
+    const isClean = await stopWithin(this.#options, limit, senders, signal, { giveWay, onLate });
+    if (!isClean) this.lastCut = await watch.result();
+    return isClean;
   }
 }
 

@@ -13,6 +13,7 @@ import { all } from '../nodes.js';
 import { FIRST_ATTEMPT, pauseAll, pauseNode, prepare, requestPause } from '../pausing/attempt.js';
 import { nameBlockers, remainingTransactions } from '../pausing/blockers.js';
 import { QuietMoments } from '../pausing/quiet-moment.js';
+import { renewConnections } from '../pausing/renewal.js';
 import { closeSessions } from '../pausing/sessions.js';
 import type { SwitchoverStep } from '../pipeline.js';
 import { catchUp } from './catch-up.js';
@@ -58,11 +59,15 @@ export const pause: SwitchoverStep<SwitchoverContext> = {
   async run(context, signal) {
     const { options } = context;
     // Opening a watch takes two round trips to etcd. Open the watches now, while clients are not yet paused.
-    openWatches(context);
-    const moments = new QuietMoments(context, async (on) => {
+    await openWatches(context).proxies.first(options.etcdTimeout, signal);
+    const prepareAgain = async (on: AbortSignal): Promise<void> => {
       await checkpoint.run(context, on);
       await catchUp.run(context, on);
-    });
+    };
+    const mayRenew = mayRepeat(context) && options.isOutage !== true;
+    if (mayRenew && (await renewConnections(context, () => pauseBriefly(context, signal), signal)))
+      await prepareAgain(signal);
+    const moments = new QuietMoments(context, prepareAgain);
     for (let wanted = FIRST_ATTEMPT; ; wanted *= 2) {
       if (!options.force) await moments.next(signal);
       else if (options.terminateBlockers !== undefined) await remainingTransactions(context, signal);
@@ -87,18 +92,11 @@ async function attempt(
   signal: AbortSignal,
 ): Promise<'paused' | 'resumed'> {
   const { options, log } = context;
-  const pausing = await prepare(context, signal);
-  context.pausing = pausing;
   // Leave out an attempt that is almost as long as the last one.
   const isLast = !mayRepeat(context) || wanted * 1.5 > spanOf(options.pauseTimeout);
   const limit = isLast ? spanOf(options.pauseTimeout) : wanted;
   try {
-    await runWithDeadline(
-      'pause',
-      extendedBy(options.pauseTimeout, GRACE + exchangeDelay(context)),
-      signal,
-      (on) => pauseAll(context, pausing, limit, on),
-    );
+    await pauseFor(context, limit, signal);
     return 'paused';
   } catch (error) {
     if (!(error instanceof StillBusy) || !(await resume(context))) throw error;
@@ -114,6 +112,27 @@ async function attempt(
     );
     return 'resumed';
   }
+}
+
+/** @param limit how long to wait for open transactions */
+async function pauseFor(context: SwitchoverContext, limit: Milliseconds, signal: AbortSignal): Promise<void> {
+  const pausing = await prepare(context, signal);
+  context.pausing = pausing;
+  const deadline = extendedBy(context.options.pauseTimeout, GRACE + exchangeDelay(context));
+  await runWithDeadline('pause', deadline, signal, (on) => pauseAll(context, pausing, limit, on));
+}
+
+/** PgBouncer closes each server connection that is free, so this works even if a transaction stays open. */
+async function pauseBriefly(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
+  const limit = Math.min(FIRST_ATTEMPT, spanOf(context.options.pauseTimeout));
+  await pauseFor(context, limit, signal).catch((error: unknown) => {
+    if (!(error instanceof StillBusy)) throw error;
+  });
+  if (!(await resume(context)))
+    throw new PgcmError(
+      'timed-out',
+      'the clients were not resumed after the pause that replaces their connections',
+    );
 }
 
 /** A proxy of an older version pauses only once for each switchover. */

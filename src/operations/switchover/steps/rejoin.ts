@@ -6,7 +6,7 @@ import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, retryRequest, mandateOf } from '../nodes.js';
 import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';
 import { describePatience, whileMembersAdvance } from '../slow-work.js';
-import { notice, type Finding } from '../../../domain/checks/finding.js';
+import { cutShutdownNotice } from '../cut-shutdown.js';
 import { extendedBy } from '../../../util/time/limits.js';
 
 /**
@@ -37,8 +37,9 @@ const once: SwitchoverStep<SwitchoverContext> = withStepTimeout({
     if (outcome.kind === 'streaming') {
       const fields = { node: old, already: outcome.already };
       log.info(events.clientsRejoin, fields, 'the old primary is a streaming standby');
+      const hasUnlogged = context.unlogged?.some(({ kind }) => kind === 'unlogged-tables') === true;
       if (handsOver(context) && outcome.wasClean !== true)
-        context.findings = [...context.findings, forced(old)];
+        context.findings = [...context.findings, cutShutdownNotice(old, outcome.cut, hasUnlogged)];
       return;
     }
     const run = outcome.commands.length === 0 ? '' : `; run: ${outcome.commands.join(' && ')}`;
@@ -50,12 +51,3 @@ export const rejoin: SwitchoverStep<SwitchoverContext> = whileMembersAdvance(
   (context, member) => member === planOf(context).primary,
   once,
 );
-
-function forced(old: string): Finding {
-  return notice(
-    'forced-handover',
-    old,
-    'this member did not shut down within handover-timeout, so it was stopped immediately. No commit is lost, but members may have needed a repair',
-    'if its disk is slow, raise handover-timeout',
-  );
-}

@@ -80,7 +80,7 @@ export const switchoverReport = new StoredRecord<SwitchoverReport>(
       earlier_pauses_ms: list(
         duration('the length of a pause'),
         100,
-        'The pauses before the last one, which pgcm gave up because transactions stayed open. Omitted if there were none.',
+        'The pauses before the last one, which replaced the pooled connections, or which pgcm gave up because transactions stayed open. Omitted if there were none.',
       ).optional(),
       longest_wait_ms: duration(
         'The longest wait of a client in any of the pauses, as PgBouncer saw it. Omitted if unknown.',

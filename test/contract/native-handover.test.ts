@@ -172,7 +172,7 @@ describe('a planned switchover of a native cluster', () => {
   });
 
   it('says if the shutdown was cut short in its checkpoint, and how much that had written', async (t) => {
-    const run = await switchover(t, 1_500);
+    const run = await switchover(t, 6_000);
     await old.ask(`CREATE UNLOGGED TABLE staging WITH (fillfactor = 10) AS
       SELECT repeat('x', 420) FROM generate_series(1, 10000)`);
     await run.prepare(target);

@@ -4,6 +4,7 @@ import type { Hosts } from '../../playground/hosts/hosts.js';
 import { eventually } from '../support/eventually.js';
 import { withCrowd } from './awkward-crowd.js';
 import { databaseHosts, primaryOf, sql, untilWell, Writers } from './installed-cluster.js';
+import { connectionTo } from './installed-endpoints.js';
 import { bootReadmeCluster } from './readme-disks.js';
 
 const count = Number(process.env['PGCM_SWITCHOVERS'] ?? 6);
@@ -13,6 +14,10 @@ const names = [...databaseHosts, 'app1'] as const;
 const ALL_ROWS = `select count(*), md5(string_agg(id::text, ' ' order by id)) from (${names
   .map((name) => `select id from written_on_${name}`)
   .join(' union all ')}) as rows`;
+
+/** Sessions that are never idle. A switchover closes them, and they come back. */
+const BUSY_SESSIONS = `printf '%s\\n' 'BEGIN;' 'SELECT pg_sleep(0.02);' 'COMMIT;' >/root/busy.sql
+  while :; do pgbench -n -c 3 -T 3600 -f /root/busy.sql '${connectionTo(6433)}'; sleep 0.1; done`;
 
 describe(`${count} switchovers in a row, on installed hosts with backups`, () => {
   let hosts: Hosts;
@@ -42,13 +47,20 @@ describe(`${count} switchovers in a row, on installed hosts with backups`, () =>
     for (let number = 1; number <= count; number += 1) {
       const target = databaseHosts[number % databaseHosts.length] ?? '';
       const { status, stdout, stderr } = await hosts.run('pg01', `pgcm failover --to ${target}`, patient);
+      // The command says this if it has waited in vain for the proxies to close the sessions.
+      assert.doesNotMatch(stderr, /some sessions may end/);
+      assert.match(stderr, /sessions\.close/);
       assert.equal(status, 0, `switchover ${number}: ${stdout}${stderr}`);
       assert.doesNotMatch(stderr, /preparation\.error/);
       assert.equal(await primaryOf(hosts), target);
     }
   }
 
-  it('cost clients no error and no commit', async () => {
+  it('cost clients no error and no commit', async (t) => {
+    await hosts.check('app1', 'cat >/root/sessions.sh && systemd-run --unit=busy-sessions sh /root/sessions.sh', {
+      input: BUSY_SESSIONS,
+    });
+    t.after(() => hosts.check('app1', 'systemctl stop busy-sessions'));
     // Only the packet rule protects clients that cancel statements, or reach the limit of their role.
     await (withoutNftables ? switchOften() : withCrowd(hosts, switchOften));
     await writers.stopAndCheck();

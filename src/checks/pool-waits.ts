@@ -2,6 +2,7 @@ import type { LockBlocker } from '../domain/checks/checkup.js';
 import { finding, type Finding } from '../domain/checks/finding.js';
 import type { OpenTransaction } from '../domain/checks/inspection.js';
 import { describeBackend } from '../domain/checks/open-transaction.js';
+import { literal } from '../domain/checks/sql-literal.js';
 import type { ProxyState } from '../domain/cluster/switchover.js';
 import { LONG_WAIT, type PoolQueue } from '../domain/routing/pool-waits.js';
 import { formatWholeSeconds } from '../domain/spans.js';
@@ -137,12 +138,3 @@ function withoutLock(
 
 const toEnd = ({ pid, node }: On<OpenTransaction>): string =>
   `to end it, run on ${node.name}: SELECT pg_terminate_backend(${pid})`;
-
-/** A client chooses this text, and an administrator pastes it. So all but harmless characters are escaped. */
-function literal(text: string): string {
-  const escaped = text.replace(
-    /[^\w.:=+/-]/gu,
-    (one) => `\\U${(one.codePointAt(0) ?? 0).toString(16).padStart(8, '0')}`,
-  );
-  return `${escaped === text ? '' : 'E'}'${escaped}'`;
-}

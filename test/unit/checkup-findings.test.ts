@@ -3,7 +3,7 @@ import { before, describe, it } from 'node:test';
 import { statusFindings, switchoverFindings } from '../../src/checks/findings/all.js';
 import { unloggedFindings } from '../../src/checks/findings/losses.js';
 import type { Facts } from '../../src/checks/observe.js';
-import type { Checkup, ConfigError, ServerCheckup } from '../../src/domain/checks/checkup.js';
+import type { Checkup, ConfigError, IdAge, ServerCheckup } from '../../src/domain/checks/checkup.js';
 import type { Topology } from '../../src/domain/cluster/topology.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import { checkupWith, MEGABYTE, memberReport, slotWith } from '../fakes/checkup.js';
@@ -72,6 +72,21 @@ const disk = (name: string, free: number, size = 10_000): Change =>
   on(name, {}, { disks: [{ holds: 'wal', path: '/wal', free: free * MEGABYTE, size: size * MEGABYTE }] });
 const badPage = (name: string): Change =>
   on(name, { checksumFailures: [{ database: 'shop', count: 2, lastAt: '2030-01-31T03:00:00Z' }] });
+const aged = (of: IdAge['of'], age: number, server: Partial<ServerCheckup> = {}): Change =>
+  on('pg01', { idAges: [{ of, database: 'shop', age, stopAge: 2.1e9 }], ...server });
+const sender =
+  (name: string, state: string): Change =>
+  (facts) =>
+    withInspection(facts, name, ({ postgres, ...found }) => ({
+      ...found,
+      postgres: postgres && {
+        ...postgres,
+        senders: [
+          ...postgres.senders,
+          { name: 'barman', address: '10.0.0.9', state, syncState: 'async', lag: 0, stale: undefined },
+        ],
+      },
+    }));
 const capture = slotWith('capture', { logical: true });
 const copied = { ...capture, copied: true };
 
@@ -267,6 +282,14 @@ const cases: readonly (readonly [string, Change, string, RegExp, Weight, Weight]
   ],
   ['a full disk on the target', disk('pg02', 100), 'disk-full', /^pg02/, 'forbids', 'overridable'],
   ['a full disk on another standby', disk('pg03', 100), 'disk-full', /^pg03/, 'notice', 'notice'],
+  [
+    'a large disk that is 95% full',
+    disk('pg01', 50_000, 1_000_000),
+    'disk-full',
+    /^pg01/,
+    'notice',
+    'notice',
+  ],
   ['a disk that is filling up', disk('pg01', 900), 'disk-full', /^pg01/, 'notice', 'notice'],
   [
     'a slot with an old xmin',
@@ -397,6 +420,78 @@ const cases: readonly (readonly [string, Change, string, RegExp, Weight, Weight]
     'notice',
   ],
   [
+    'old IDs',
+    aged('transaction', 1.2e9),
+    'wraparound',
+    /900,000,000 .* shop. pgcm sees nothing.*vacuumdb/,
+    'notice',
+    'notice',
+  ],
+  [
+    'very old IDs, and a slot that is too young to be the cause',
+    aged('transaction', 1.6e9, { slots: [slotWith('feed', { xminAge: 5_000 })] }),
+    'wraparound',
+    /pgcm sees nothing/,
+    'forbids',
+    'notice',
+  ],
+  [
+    "old IDs, and a member's slot whose cause is unknown",
+    aged('transaction', 1.6e9, { slots: [slotWith('pg03', { active: true, xminAge: 1.6e9 })] }),
+    'wraparound',
+    /^(?!.*pg_drop).*the feedback of the standby pg03.*on pg03, end the oldest transaction/,
+    'forbids',
+    'notice',
+  ],
+  [
+    'no transaction ID left',
+    aged('transaction', 2.1e9),
+    'wraparound-stop',
+    /refuses all writes/,
+    'forbids',
+    'overridable',
+  ],
+  [
+    'no multixact ID left',
+    aged('multixact', 2.1e9),
+    'wraparound',
+    /refuses to lock a row/,
+    'forbids',
+    'notice',
+  ],
+  [
+    'a slot of a backup tool',
+    on('pg01', { slots: [slotWith('barman')] }),
+    'physical-slots',
+    /barman/,
+    undefined,
+    'notice',
+  ],
+  [
+    'a slot that is left on a standby',
+    on('pg03', { slots: [slotWith('barman')] }),
+    'left-slot',
+    /^pg03: .*barman/,
+    'notice',
+    undefined,
+  ],
+  [
+    'a receiver of another program',
+    sender('pg01', 'streaming'),
+    'direct-clients',
+    /receiver barman from 10.0.0.9/,
+    undefined,
+    'notice',
+  ],
+  [
+    'a base backup from the target',
+    sender('pg02', 'backup'),
+    'base-backup',
+    /^pg02: .*barman/,
+    undefined,
+    'notice',
+  ],
+  [
     'a logical slot',
     on('pg01', { slots: [capture] }),
     'logical-slots',
@@ -468,7 +563,8 @@ describe('the findings from the checkups of the members', () => {
     ['members that all run the released build', all(...names.map(released))],
     ['a busy standby', replay('pg02', 200, 400)],
     ['a busy archive', on('pg01', { archive: { files: 2, age: 900, error: undefined } })],
-    ['a large disk that is 95% full', disk('pg01', 50_000, 1_000_000)],
+    ['a large disk that is 89% full', disk('pg01', 110_000, 1_000_000)],
+    ['IDs that autovacuum will freeze', aged('transaction', 4e8)],
     [
       'a long query on a standby',
       on('pg01', { slots: [slotWith('pg03', { active: true, xminAge: 200_000 })] }),

@@ -1,7 +1,13 @@
 import { z } from 'zod';
-import { blockerKinds, type Checkup, type UnloggedTables } from '../../domain/checks/checkup.js';
+import {
+  blockerKinds,
+  holderKinds,
+  idKinds,
+  type Checkup,
+  type UnloggedTables,
+} from '../../domain/checks/checkup.js';
 import { sessionFeatures } from '../../domain/routing/session-use.js';
-import { object } from '../../util/text/wire-object.js';
+import { object, sparse } from '../../util/text/wire-object.js';
 import { integer, many, optional, optionalText } from './fields.js';
 import { rehearsalParts, type MemberRehearsal } from '../../domain/checks/rehearsal.js';
 
@@ -92,6 +98,22 @@ const server = object({
       is_certain: flag,
     }),
   ),
+  id_ages: many(object({ of: oneOf(idKinds, 'unknown'), database: text, age: integer, stop_age: integer })),
+  horizon_holders: many(
+    object({
+      kind: oneOf(holderKinds, 'reader'),
+      pid: integer,
+      gid: text,
+      user: text,
+      database: text,
+      application: text,
+      address: text,
+      xmin_age: integer,
+    }),
+  ),
+  clients: many(
+    object({ user: text, database: text, application: text, address: text, pids: many(integer) }),
+  ),
   session_uses: many(
     object({
       pid: integer,
@@ -115,11 +137,19 @@ export const checkupMessage: z.ZodType<Checkup> = object({
   failure: optionalText,
 });
 
-export const unloggedTablesResponse: z.ZodType<UnloggedTables> = object({
-  names: many(text),
-  count: integer,
-  skipped: many(text),
-});
+const relations = optional(object({ names: many(text), count: integer }));
+
+export const unloggedTablesResponse: z.ZodType<UnloggedTables> = sparse(
+  object({
+    names: many(text),
+    count: integer,
+    skipped: many(text),
+    sequences: relations,
+    unvacuumed: relations,
+  }),
+  'sequences',
+  'unvacuumed',
+);
 
 export const rehearseRequest = object({ max_age_ms: integer });
 

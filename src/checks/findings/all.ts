@@ -1,5 +1,7 @@
 import type { Milliseconds } from '../../domain/time.js';
 import { blockedReplayFindings } from '../blocked-replay.js';
+import { cutWorkFindings } from '../cut-work.js';
+import { wraparoundFindings } from '../horizon.js';
 import { memberFindings } from '../members.js';
 import { primaryNode, topologyOf, valueOf, type Facts } from '../observe.js';
 import { accessFindings } from './access.js';
@@ -52,6 +54,7 @@ import { levelOf } from '../../domain/checks/verdict.js';
 import { asNotice, finding, type Finding } from '../../domain/checks/finding.js';
 import { notifyFindings } from '../../domain/checks/notifications.js';
 import { poolWaitFindings } from '../pool-waits.js';
+import { leftSlotFindings } from '../slots.js';
 
 /** The options of the checks before a switchover. Each problem or notice that a check reports is a "finding". */
 export interface CheckOptions extends TargetOptions, BlockerOptions {
@@ -91,7 +94,8 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     ...blockerFindings(facts, options),
     ...closedSessionFindings(facts),
     ...brokenEndpointFindings(facts),
-    ...lostBackupFindings(facts),
+    ...lostBackupFindings(facts, target),
+    ...cutWorkFindings(facts),
     ...(target === undefined ? [] : lostSlotFindings(facts, target)),
     ...serverFindings(facts).map((one): Finding => {
       // standbyFindings() refuses an unfit target.
@@ -119,6 +123,7 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
 
 function serverFindings(facts: Facts): readonly Finding[] {
   return [
+    ...wraparoundFindings(facts),
     ...loginFindings(facts),
     ...commitFindings(facts),
     ...missingCommitFindings(facts),
@@ -172,6 +177,7 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     ...packetRuleFindings(facts),
     ...needsSessionFindings(facts),
     ...unreadySlotFindings(facts),
+    ...leftSlotFindings(facts),
     ...badBackupFindings(facts),
     ...careFindings(facts),
     ...twinFindings(facts),

@@ -1,17 +1,10 @@
-import type {
-  ArchiveQueue,
-  Checkup,
-  ConfigError,
-  Disk,
-  ServerCheckup,
-  Slot,
-} from '../../domain/checks/checkup.js';
-import { slotOf } from '../../domain/replication/entitlement.js';
+import type { ArchiveQueue, Checkup, ConfigError, Disk, ServerCheckup } from '../../domain/checks/checkup.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatWholeSeconds } from '../../domain/spans.js';
 import { roundedSize } from '../../util/text/sizes.js';
 import type { NodeFacts } from '../node-facts.js';
 import { addressOf, checkupOf, primaryNode, reportOf, valueOf, type Facts } from '../observe.js';
+import { slotFindings } from '../slots.js';
 import { howToAllowWrites } from './readiness.js';
 import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
@@ -22,11 +15,9 @@ export function checkupFindings(facts: Facts): readonly Finding[] {
     const found = [
       ...unfit(node, facts),
       ...(checkup?.server === undefined ? [] : ofServer(checkup.server, checkup)),
-      ...(checkup?.server?.slots ?? []).flatMap((one) =>
-        slot(one, checkup?.runsPostgres === true ? facts : undefined),
-      ),
+      ...slotFindings(node, facts),
       ...readOnlyStandby(node, facts),
-      ...replayLag(node, facts),
+      ...lag(node, facts),
       ...fullDisks(checkup?.disks ?? []),
       ...spool(checkup?.spool),
     ];
@@ -130,6 +121,21 @@ const LARGE_BACKLOG = 16 * MEGABYTE;
 const NOTABLE_DELAY: Milliseconds = 1_000;
 const LONG_DELAY: Milliseconds = 10_000;
 
+/** The rule of the alert PgcmFailoverEndangered, in bytes. */
+const FAR_BEHIND = 1e9;
+
+function lag(node: NodeFacts, facts: Facts): readonly Finding[] {
+  const found = [...replayLag(node, facts)];
+  const primary = primaryNode(facts);
+  if (found.length > 0 || primary === undefined) return found;
+  const isIt = ({ name }: { readonly name: string }): boolean => name === node.name;
+  const unreceived = valueOf(primary.inspection)?.postgres?.senders.find(isIt)?.lag ?? 0;
+  const behind = unreceived + (checkupOf(primary)?.server?.replays.find(isIt)?.backlog ?? 0);
+  if (behind <= FAR_BEHIND) return [];
+  const text = `this standby is ${roundedSize(behind)} of WAL behind the primary`;
+  return [notice('replay-lag', '', text, 'wait; if the lag grows, check its network and its disk')];
+}
+
 function* replayLag({ name }: NodeFacts, facts: Facts): Generator<Finding> {
   const primary = primaryNode(facts);
   if (primary === undefined || primary.name === name) return;
@@ -154,8 +160,9 @@ export function isSlowToPromote(facts: Facts, name: string, limit: number): bool
   return replay !== undefined && replay.backlog > limit && replay.delay >= NOTABLE_DELAY;
 }
 
-/** Both limits must be reached: a tenth of a large disk is still much space. */
-const LOW = { share: 0.1, bytes: 10_240 * MEGABYTE };
+/** The rule of the alert PgcmDiskFull. */
+const LOW = { share: 0.1, bytes: Infinity };
+/** Both limits must be reached: a twentieth of a large disk is still enough for a switchover. */
 const CRITICAL = { share: 0.05, bytes: 1_024 * MEGABYTE };
 /** Four WAL files. */
 const LEAST_FREE = 64 * MEGABYTE;
@@ -211,45 +218,6 @@ function describeQueue({ files, age }: ArchiveQueue): string {
   return files === 1
     ? `1 file has waited for ${formatWholeSeconds(age)}`
     : `${files} files wait, the oldest for ${formatWholeSeconds(age)}`;
-}
-
-/** In transactions. A slot in use is held back by a long query, which ends by itself. */
-const OLD_XMIN = { inactive: 100_000, active: 10_000_000 };
-
-/** @param facts undefined unless pgcm manages the slots of this member */
-function slot(
-  { name, active, synced, xminAge, retained, oversized }: Slot,
-  facts: Facts | undefined,
-): readonly Finding[] {
-  const { members = [], reports = [] } = (facts && valueOf(facts.coordination)) ?? {};
-  const owner = [...members, ...reports, ...(facts?.nodes ?? [])].find(
-    (one) => slotOf(one.name) === name,
-  )?.name;
-  const report = reports.find((one) => one.name === owner);
-  // Nobody reads from the slots of a standby. pgcm advances them, up to a checkpoint later.
-  if (!active && (report?.streams === true || report?.state === 'primary')) return [];
-  const harms = [
-    ...(xminAge >= OLD_XMIN[active ? 'active' : 'inactive']
-      ? [`has an xmin that is ${xminAge} transactions old, which holds back VACUUM`]
-      : []),
-    ...(oversized ? [`retains ${roundedSize(retained)} of WAL`] : []),
-  ];
-  if (harms.length === 0) return [];
-  if (!active && (owner !== undefined || synced)) {
-    const [what, advice] =
-      owner === undefined
-        ? [`the copy of the failover slot ${name}`, 'check the receiver of this slot on the primary']
-        : [
-            `pgcm's replication slot for ${owner}`,
-            `see why ${owner} is behind; pgcm limits this slot, and deletes it when that member is removed`,
-          ];
-    return [finding('slot', '', `${what} ${harms.join(', and ')}`, advice)];
-  }
-  const text = `the ${active ? '' : 'unused '}replication slot ${name} ${harms.join(', and ')}`;
-  const wayOut = active
-    ? 'check its receiver: SELECT * FROM pg_stat_replication'
-    : `start its receiver; if that is gone for good, run there: SELECT pg_drop_replication_slot('${name}')`;
-  return [finding('slot', '', text, wayOut)];
 }
 
 /** Reports the members whose configuration pgcm could not check. */

@@ -1,4 +1,5 @@
 import type { Slot, UnloggedTables } from '../../domain/checks/checkup.js';
+import { ownerOf } from '../horizon.js';
 import type { NodeAnswer } from '../node-facts.js';
 import { checkupOf, primaryNode, valueOf, type Facts } from '../observe.js';
 import { finding, notice, type Finding } from '../../domain/checks/finding.js';
@@ -10,14 +11,34 @@ const MOST_NAMES = 10;
 export function lostSlotFindings(facts: Facts, target: string): readonly Finding[] {
   const lost = slotsMissingOn(facts, target);
   const wayOut =
-    'let the consumers read all changes first; afterwards, create the slots again with pg_create_logical_replication_slot. To keep a slot, see docs/logical-replication.md';
+    'let the consumers read all changes first; afterwards, create the slots again with pg_create_logical_replication_slot, and drop them on the old primary. To keep a slot, see docs/logical-replication.md';
   return [
     ...inParts(lost.filter(({ copied }) => !copied)).map((names) => {
       const text = `a switchover to ${target} loses these logical replication slots, and their unread changes: ${names}`;
       return notice('logical-slots', primaryNode(facts)?.name ?? '', text, wayOut);
     }),
     ...notReady(lost, target),
+    ...lostPhysicalSlots(facts, target),
   ];
+}
+
+/** The slots of other programs, such as a backup tool. A slot that exists on the target keeps the WAL there. */
+function lostPhysicalSlots(facts: Facts, target: string): readonly Finding[] {
+  const primary = primaryNode(facts);
+  if (primary === undefined) return [];
+  const physicalOn = (member: string): readonly Slot[] =>
+    facts.nodes
+      .flatMap((node) => (node.name === member ? (checkupOf(node)?.server?.slots ?? []) : []))
+      .filter(({ logical }) => !logical);
+  const kept = new Set(physicalOn(target).map(({ name }) => name));
+  const lost = physicalOn(primary.name).filter(
+    ({ name }) => !kept.has(name) && ownerOf(name, facts) === undefined,
+  );
+  const wayOut = `before the switchover, or else right after it, run on ${target} for each: SELECT pg_create_physical_replication_slot('NAME', true). Afterwards, point the receiver to ${target}, and run on ${primary.name}: SELECT pg_drop_replication_slot('NAME')`;
+  return inParts(lost).map((names) => {
+    const text = `${target} lacks these physical replication slots, so it keeps no WAL for their receivers, and after a switchover they stay on ${primary.name}: ${names}`;
+    return notice('physical-slots', primary.name, text, wayOut);
+  });
 }
 
 /** For `pgcm status`. A missing copy never stands in the way of a failover. */
@@ -59,16 +80,18 @@ function inParts(slots: readonly Slot[]): readonly string[] {
   );
 }
 
-/** The shutdown of the primary ends every base backup that is taken from it. */
-export function lostBackupFindings(facts: Facts): readonly Finding[] {
-  const primary = primaryNode(facts);
-  const senders = (primary && valueOf(primary.inspection))?.postgres?.senders ?? [];
-  return senders
-    .filter(({ state }) => state === 'backup')
-    .map(({ name, address = 'this host' }) => {
-      const text = `a switchover aborts the base backup that ${name} is taking from ${address}`;
-      return notice('base-backup', primary?.name ?? '', text, 'wait for the backup, or repeat it afterwards');
-    });
+/** The shutdown of the primary ends every base backup that is taken from it, and a promotion makes one fail. */
+export function lostBackupFindings(facts: Facts, target: string | undefined): readonly Finding[] {
+  return facts.nodes
+    .filter((node) => node === primaryNode(facts) || node.name === target)
+    .flatMap((node) =>
+      (valueOf(node.inspection)?.postgres?.senders ?? [])
+        .filter(({ state }) => state === 'backup')
+        .map(({ name, address = 'this host' }) => {
+          const text = `a switchover aborts the base backup that ${name} is taking from ${address}`;
+          return notice('base-backup', node.name, text, 'wait for the backup, or repeat it afterwards');
+        }),
+    );
 }
 
 export function unloggedFindings(answer: NodeAnswer<UnloggedTables>, primary: string): readonly Finding[] {
@@ -84,12 +107,34 @@ export function unloggedFindings(answer: NodeAnswer<UnloggedTables>, primary: st
     const why = answer.why === 'unsupported' ? 'pgcm on this member is too old for that' : answer.error;
     return [unknown(`a switchover empties unlogged tables, and pgcm could not look for any: ${why}`)];
   }
-  const { names, count, skipped } = answer.value;
+  const { names, count, skipped, sequences, unvacuumed } = answer.value;
   const findings: Finding[] = [];
   if (count > 0) {
     const text = `a switchover loses all rows of these unlogged tables: ${some(names, count)}`;
     findings.push(
       notice('unlogged-tables', primary, text, 'to keep the rows, first run: ALTER TABLE ... SET LOGGED'),
+    );
+  }
+  if (sequences !== undefined) {
+    const text = `after a switchover, these unlogged sequences start again and repeat their values: ${some(sequences.names, sequences.count)}`;
+    findings.push(
+      notice(
+        'unlogged-sequences',
+        primary,
+        text,
+        'to keep their values, first run: ALTER SEQUENCE ... SET LOGGED',
+      ),
+    );
+  }
+  if (unvacuumed !== undefined) {
+    const text = `the new primary has its own statistics counters, so autovacuum forgets the many changed rows of these tables: ${some(unvacuumed.names, unvacuumed.count)}`;
+    findings.push(
+      notice(
+        'statistics',
+        primary,
+        text,
+        'afterwards, run on the new primary: vacuumdb --all --analyze-only',
+      ),
     );
   }
   if (skipped.length > 0) {

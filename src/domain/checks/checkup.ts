@@ -58,6 +58,41 @@ export interface ServerCheckup {
   readonly blockers: readonly LockBlocker[];
   /** The likeliest first. */
   readonly replayBlockers: readonly ReplayBlocker[];
+  /** Empty if the member runs an older version. */
+  readonly idAges: readonly IdAge[];
+  /** The oldest first. Lasting slots are in `slots`. */
+  readonly horizonHolders: readonly HorizonHolder[];
+  /** Who has been connected for some seconds, except pgcm. */
+  readonly clients: readonly ClientGroup[];
+}
+
+/** How many IDs PostgreSQL has assigned since the oldest one that VACUUM has not frozen. */
+export interface IdAge {
+  readonly of: (typeof idKinds)[number];
+  /** The database that has this oldest ID. */
+  readonly database: string;
+  readonly age: number;
+  /** The age at which PostgreSQL assigns no more of these IDs. */
+  readonly stopAge: number;
+}
+
+export const idKinds = ['transaction', 'multixact', 'unknown'] as const;
+
+/** Something that keeps VACUUM from removing and freezing the rows of later transactions. */
+export interface HorizonHolder extends Omit<OpenTransaction, 'age' | 'state' | 'query'> {
+  /** A `writer` has an old transaction ID, and a `reader` an old snapshot. `feedback` is a standby without a slot. */
+  readonly kind: (typeof holderKinds)[number];
+  /** The name of a prepared transaction, whose `pid` is 0. */
+  readonly gid: string;
+  /** In transactions. */
+  readonly xminAge: number;
+}
+
+export const holderKinds = ['prepared', 'writer', 'reader', 'feedback'] as const;
+
+/** The connections that have these properties in common. */
+export interface ClientGroup extends Omit<OpenTransaction, 'pid' | 'age' | 'state' | 'query'> {
+  readonly pids: readonly number[];
 }
 
 /** The holder of a lock for which others wait. It waits for no lock itself. */
@@ -175,13 +210,23 @@ export interface Slot {
   readonly oversized: boolean;
 }
 
-/** The unlogged tables of a primary that are not empty. */
+/** The unlogged tables of a primary that are not empty, and what else in its databases no standby has. */
 export interface UnloggedTables {
   /** The first tables, as DATABASE.SCHEMA.TABLE. */
   readonly names: readonly string[];
   readonly count: number;
   /** The databases in which pgcm could not look. */
   readonly skipped: readonly string[];
+  /** The unlogged sequences that belong to no unlogged table. */
+  readonly sequences?: SomeRelations | undefined;
+  /** The tables with many changes that autovacuum has yet to handle. It knows of them only from the statistics. */
+  readonly unvacuumed?: SomeRelations | undefined;
+}
+
+export interface SomeRelations {
+  /** The first ones, as DATABASE.SCHEMA.NAME. */
+  readonly names: readonly string[];
+  readonly count: number;
 }
 
 /** Examines the PostgreSQL of one member, and changes nothing. */

@@ -86,7 +86,10 @@ export const findingKinds = {
   'replay-lag': { status: 'needed', switchover: 'target', alert: 'warning', wait: 5_000 },
   'weak-commit': { status: 'note', switchover: 'notice' },
   slot: { status: 'note', switchover: 'notice', alert: 'warning' },
+  'left-slot': { status: 'note' },
   'slot-not-ready': { status: 'note', switchover: 'target', wait: 20_000 },
+  wraparound: { status: 'problem', switchover: 'notice', alert: 'critical', harms: 'spare' },
+  'wraparound-stop': { status: 'problem', switchover: 'overridable', alert: 'critical', harms: 'writes' },
   // Configuration
   'config-error': { status: 'problem', switchover: 'overridable', alert: 'critical' },
   'hba-refuses': { status: 'needed', switchover: 'target', alert: 'critical' },
@@ -183,6 +186,11 @@ export const findingKinds = {
   'logical-slots': { switchover: 'notice' },
   'base-backup': { switchover: 'notice' },
   'unlogged-tables': { switchover: 'notice' },
+  'unlogged-sequences': { switchover: 'notice' },
+  'physical-slots': { switchover: 'notice' },
+  statistics: { switchover: 'notice' },
+  'half-done': { switchover: 'notice' },
+  'direct-clients': { switchover: 'notice' },
 } satisfies Record<string, KindRow>;
 
 export type FindingKind = keyof typeof findingKinds;

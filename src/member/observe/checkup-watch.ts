@@ -215,6 +215,12 @@ export function checkupMetrics({ checkups }: Source): readonly Metric[] {
       'For how many transactions each replication slot has held back VACUUM.',
       () => (server()?.slots ?? []).map(({ name, xminAge }) => [name, xminAge]),
     ),
+    gaugeBy(
+      'of',
+      'pgcm_id_age',
+      'The age of the oldest "transaction" ID and "multixact" ID that VACUUM has not frozen. At about 2.1 billion, PostgreSQL assigns no more.',
+      () => (server()?.idAges ?? []).map(({ of, age }) => [of, age]),
+    ),
     gauge(
       'pgcm_report_outdated',
       'Whether the report of this member in etcd contradicts its PostgreSQL. Only if pgcm runs PostgreSQL.',

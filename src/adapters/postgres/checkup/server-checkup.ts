@@ -10,6 +10,8 @@ import {
 import { accessRules, remoteLogins } from './access.js';
 import { archiveQueue, replays, slots, weakCommits, whyCommitsWait } from './activity.js';
 import { checksumFailures } from './checksum-failures.js';
+import { clients } from './clients.js';
+import { horizonHolders, idAges } from './horizon.js';
 import { hbaErrors, identErrors, readFileSettings, type FileSettings } from './config-errors.js';
 import { connectionSlots } from './connection-slots.js';
 import { closedAddresses, contradictions, missingFiles, nextSettings, slotConflicts } from './next-start.js';
@@ -90,6 +92,9 @@ export function checkServer(
       checksumFailures: await checksumFailures(connection),
       blockers: (await ifAllowed('pg_locks', lockBlockers(connection))) ?? [],
       replayBlockers: (await ifAllowed('pg_locks', replayBlockers(connection))) ?? [],
+      idAges: (await ifAllowed('pg_database', idAges(connection, Number(state['version'])))) ?? [],
+      horizonHolders: (await ifAllowed('pg_prepared_xacts', horizonHolders(connection))) ?? [],
+      clients: await clients(connection),
     };
     return { server, dataDirectory };
   });

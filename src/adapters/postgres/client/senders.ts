@@ -3,7 +3,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { sleep } from '../../../util/time/deadline.js';
 import { formatDuration } from '../../../domain/spans.js';
-import { settingInMs, type Connection, type Row } from './connection.js';
+import { settingInMs, sqlState, type Connection, type Row } from './connection.js';
 
 /**
  * How long a standby may take to acknowledge a WAL record. A standby answers immediately, or after its next fsync if it
@@ -65,6 +65,9 @@ const SETTINGS = `
  */
 const WRITE_A_RECORD = 'BEGIN; SELECT pg_current_xact_id(); ROLLBACK';
 
+/** Also the error of a server that assigns no more transaction IDs, to prevent a wraparound. */
+const PROGRAM_LIMIT_EXCEEDED = '54000';
+
 const WAL_END = 'SELECT pg_current_wal_insert_lsn()::text AS lsn';
 
 /** A primary sends only what it has flushed. */
@@ -104,13 +107,21 @@ export async function inspectSenders(
 ): Promise<readonly WalSender[]> {
   const settings = await readSettings(connection);
   const before = await querySenders(connection);
+  const bySilence = before.map((one) => ({ ...one.sender, stale: longSilent(one, settings) }));
   if (inRecovery || !before.some(({ standby }) => standby) || settings.statusInterval === 0) {
     // With wal_receiver_status_interval = 0, a standby does not acknowledge new WAL, so writing a record would not
     // force a reply. pgcm assumes that the standbys have the same setting as this server.
-    return before.map((one) => ({ ...one.sender, stale: longSilent(one, settings) }));
+    return bySilence;
   }
   const [end] = await connection.query(WAL_END);
-  await connection.query(WRITE_A_RECORD);
+  try {
+    await connection.query(WRITE_A_RECORD);
+  } catch (error) {
+    if (sqlState(error) !== PROGRAM_LIMIT_EXCEEDED) throw error;
+    // The checkup names the cause. The server still answers, so the inspection must not fail.
+    await connection.query('ROLLBACK');
+    return bySilence;
+  }
   const start = monotonic();
   let ownFlush: Milliseconds = 0;
   for (;;) {

@@ -47,7 +47,7 @@ const MONITOR: CatalogNeeds = {
   tables: [
     ...['pg_class', 'pg_database', 'pg_db_role_setting', 'pg_locks', 'pg_namespace', 'pg_prepared_xacts'],
     ...['pg_proc', 'pg_replication_slots', 'pg_roles', 'pg_settings', 'pg_stat_activity', 'pg_stat_archiver'],
-    ...['pg_stat_database', 'pg_stat_replication', 'pg_stat_wal_receiver'],
+    ...['pg_stat_database', 'pg_stat_replication', 'pg_stat_wal_receiver', 'pg_depend'],
   ],
   functions: [
     ...COMMON_FUNCTIONS,

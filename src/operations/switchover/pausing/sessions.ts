@@ -3,6 +3,7 @@ import { events } from '../../../domain/events.js';
 import type { OpenTransaction } from '../../../domain/checks/inspection.js';
 import type { ProxyListing } from '../../../domain/stores.js';
 import type { Milliseconds } from '../../../domain/time.js';
+import { halfDone } from '../../../checks/cut-work.js';
 import { countSessions, sessionPids } from '../../../checks/findings/endpoints.js';
 import { describeTransaction } from '../../../checks/findings/transactions.js';
 import { monotonic } from '../../../util/time/clock.js';
@@ -130,7 +131,12 @@ async function untilEnded(
 
 function noteAborted(context: SwitchoverContext, transaction: OpenTransaction): void {
   const text = `this transaction of a session did not end in time, so the move aborts it: ${describeTransaction(transaction)}`;
-  const found = notice('session-aborted', planOf(context).primary, text, 'repeat this work');
+  const found = notice(
+    'session-aborted',
+    planOf(context).primary,
+    text,
+    halfDone(transaction)?.remedy ?? 'repeat this work',
+  );
   context.findings = [...context.findings, found];
   context.log.warn(events.checkFinding, { kind: found.kind, weight: found.weight }, text);
 }

@@ -114,7 +114,7 @@ groups:
           runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#a-failover-might-not-work
 
       - alert: PgcmDiskFull
-        expr: pgcm_disk_free_bytes / pgcm_disk_size_bytes < 0.1
+        expr: pgcm_disk_free_bytes / pgcm_disk_size_bytes < 0.1 or pgcm_disk_free_bytes < 64 * 1024 * 1024
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -145,18 +145,31 @@ groups:
           summary: '{{ $labels.job }}: a backup or its verification has failed or is overdue, or the archive has a gap. Run pgcm backup list.'
           runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#backups-fail
 
+      # Only pgcm status knows max_wal_size, and which idle slots pgcm advances by itself.
       - alert: PgcmSlotBehind
-        expr: pgcm_slot_retained_bytes > 1e10 or pgcm_slot_xmin_age > 1e7
+        expr: >-
+          (pgcm_slot_retained_bytes > 1e10 or pgcm_slot_xmin_age > 1e7)
+          and on (job) pgcm_findings{kind="slot"}
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }}: the slot {{ $labels.slot }} keeps much WAL, or holds back VACUUM.'
           runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#wal-fills-the-disk
 
+      - alert: PgcmWraparound
+        expr: max by (job, of) (pgcm_id_age) >= 1e9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }} has used a billion {{ $labels.of }} IDs that VACUUM has not frozen. `pgcm status` names the cause.'
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#transaction-ids-run-out
+
+      # Only pgcm status knows which differences are intended.
       - alert: PgcmSettingsDiffer
         expr: >-
-          count by (job, of) (count_values by (job, of) ("checksum", pgcm_settings_checksum)) > 1
-          or pgcm_settings_pending_restart > 0
+          (count by (job, of) (count_values by (job, of) ("checksum", pgcm_settings_checksum)) > 1
+          or pgcm_settings_pending_restart > 0)
+          and on (job) pgcm_findings{kind=~"settings-differ|pending-restart"}
         for: 1h
         labels: { severity: warning }
         annotations:

@@ -12,6 +12,9 @@ import { finding, notice, type Finding } from '../domain/checks/finding.js';
 /** Normally, pgcm renews a certificate much earlier. */
 const EXPIRY_WARNING: Milliseconds = 30 * 24 * 3_600_000;
 
+/** The rule of the alert PgcmClusterCertificateExpires. Replacing the CA needs every host, so it is announced earlier. */
+const CA_NOTICE: Milliseconds = 2 * EXPIRY_WARNING;
+
 /** Tools usually renew a short-lived certificate when a third of its life is left. */
 const warningTime = ({ starts, expires }: HostCertificate): Milliseconds =>
   starts === undefined
@@ -44,11 +47,13 @@ export function allCertificates(
 }
 
 export function expiryProblems(all: readonly HostCertificate[], now: number): readonly Finding[] {
+  const endsWithin = ({ expires }: HostCertificate, span: Milliseconds): boolean =>
+    Date.parse(expires) < now + span;
   return all
-    .filter((one) => Date.parse(one.expires) < now + warningTime(one))
+    .filter((one) => endsWithin(one, one.kind === 'ca' ? CA_NOTICE : warningTime(one)))
     .map((one) => {
       const text = `${describeCertificate(one)} ${Date.parse(one.expires) < now ? 'expired' : 'expires'} on ${one.expires.slice(0, 10)}`;
-      return finding('certificate', '', text, wayOut(one));
+      return (endsWithin(one, warningTime(one)) ? finding : notice)('certificate', '', text, wayOut(one));
     });
 }
 

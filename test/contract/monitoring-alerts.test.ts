@@ -6,6 +6,7 @@ import { temporaryFile } from '../support/config.js';
 import { textOf } from '../support/manual.js';
 import { finding } from '../../src/domain/checks/finding.js';
 import { judge, type HealthVerdict } from '../../src/domain/checks/verdict.js';
+import { alertFindings, statesOf } from './alert-states.js';
 import { findingSamples } from '../../src/member/metrics/finding-metrics.js';
 
 export const needsPackages = 'test/contract/monitoring.txt';
@@ -25,7 +26,7 @@ const healthy: Series = {
   ...{ 'pg01 pgcm_postgres_in_recovery': 0, 'pg02 pgcm_postgres_in_recovery': 1 },
   ...{ 'pg01 pgcm_route_revision': 5, 'app01 pgcm_route_applied_revision': 5 },
   ...{ 'pg01 pgcm_settings_checksum of=postgres': 7, 'pg02 pgcm_settings_checksum of=postgres': 7 },
-  ...{ 'pg01 pgcm_disk_free_bytes disk=wal': 50, 'pg01 pgcm_disk_size_bytes disk=wal': 100 },
+  ...{ 'pg01 pgcm_disk_free_bytes disk=wal': 50e9, 'pg01 pgcm_disk_size_bytes disk=wal': 100e9 },
   ...{ 'pg01 pgcm_switchovers_total outcome=done': 0, 'pg01 pgcm_settings_checksum of=pgcm': 8 },
   ...{ 'pg01 up': 1, 'pg02 pgcm_postgres_up': 1, 'pg02 pgcm_replica_lag_bytes': 1e6 },
   ...{ 'pg01 pgcm_source_age_seconds source=etcd': 3, 'pg01 pgcm_slot_retained_bytes slot=pg02': 1e8 },
@@ -44,6 +45,9 @@ const seriesOf = ({ findings }: HealthVerdict): Series =>
       value,
     ]),
   );
+
+/** Without a severity, so that PgcmFinding stays silent. */
+const noted = (kind: string): Series => ({ [`pg01 pgcm_findings kind=${kind} level=note severity=none`]: 1 });
 
 /** What differs from a healthy cluster, and the only alert that may then fire. */
 const cases: readonly (readonly [alert: string | undefined, Series])[] = [
@@ -75,16 +79,17 @@ const cases: readonly (readonly [alert: string | undefined, Series])[] = [
     (name) => ['PgcmFailoverEndangered', { [`pg02 pgcm_${name}`]: 1 }] as const,
   ),
   ['PgcmFailoverEndangered', { 'pg02 pgcm_replica_lag_bytes': 2e9 }],
-  ['PgcmDiskFull', { 'pg01 pgcm_disk_free_bytes disk=wal': 9 }],
+  ['PgcmDiskFull', { 'pg01 pgcm_disk_free_bytes disk=wal': 9e9 }],
   ['PgcmDiskBad', { 'pg02 pgcm_disk_faulty path=/srv': 1 }],
   ['PgcmDiskBad', { 'pg02 pgcm_disk_write_seconds path=/srv': 0.8 }],
   ['PgcmArchiveBehind', { 'pg01 pgcm_archive_failing queue=spool': 1 }],
   ['PgcmArchiveBehind', { 'pg01 pgcm_archive_oldest_waiting_seconds queue=spool': 400 }],
   ['PgcmBackupProblem', { 'pg02 pgcm_backup_problems': 1 }],
-  ['PgcmSlotBehind', { 'pg01 pgcm_slot_retained_bytes slot=pg02': 2e10 }],
-  ['PgcmSlotBehind', { 'pg01 pgcm_slot_xmin_age slot=pg02': 2e7 }],
-  ['PgcmSettingsDiffer', { 'pg02 pgcm_settings_checksum of=postgres': 6 }],
-  ['PgcmSettingsDiffer', { 'pg02 pgcm_settings_pending_restart': 1 }],
+  ['PgcmSlotBehind', { 'pg01 pgcm_slot_retained_bytes slot=pg02': 2e10, ...noted('slot') }],
+  ['PgcmSlotBehind', { 'pg01 pgcm_slot_xmin_age slot=pg02': 2e7, ...noted('slot') }],
+  ['PgcmWraparound', { 'pg01 pgcm_id_age of=multixact': 1.1e9 }],
+  ['PgcmSettingsDiffer', { 'pg02 pgcm_settings_checksum of=postgres': 6, ...noted('settings-differ') }],
+  ['PgcmSettingsDiffer', { 'pg02 pgcm_settings_pending_restart': 1, ...noted('pending-restart') }],
   ['PgcmCertificateExpires', { 'pg01 pgcm_certificate_expiry_timestamp_seconds option=api': 10 * 86_400 }],
   ['PgcmClusterCertificateExpires', { 'pg01 pgcm_ca_expiry_timestamp_seconds option=api': 40 * 86_400 }],
   [
@@ -124,10 +129,11 @@ function promtool(...args: readonly string[]): void {
 describe('the alert rules', () => {
   const rules = packageFile('monitoring/alerts.yml');
 
+  const names = [...textOf('monitoring/alerts.yml').matchAll(/alert: (\w+)/g)].map(([, name]) => name);
+
   it('are valid', () => promtool('check', 'rules', rules));
 
   it('all have a case in this test', () => {
-    const names = [...textOf('monitoring/alerts.yml').matchAll(/alert: (\w+)/g)].map(([, name]) => name);
     assert.deepEqual([...new Set(cases.flatMap(([alert]) => alert ?? []))], names);
   });
 
@@ -150,6 +156,36 @@ describe('the alert rules', () => {
       ],
     }));
     // JSON is valid YAML.
+    promtool('test', 'rules', temporaryFile(JSON.stringify({ rule_files: [rules], tests })));
+  });
+
+  it('all have their findings, and states on both sides of each limit', async () => {
+    assert.deepEqual(Object.keys(alertFindings), names);
+    for (const rule of textOf('monitoring/alerts.yml').split('- alert: ').slice(1)) {
+      const [, name = '', expression = ''] = /^(\w+)\s+expr:(.*?)\n {8}\w/s.exec(rule) ?? assert.fail(rule);
+      const hasLimit = /[<>]=? (?![01](\s|$))\d/.test(expression);
+      if (!hasLimit || typeof alertFindings[name] === 'string') continue;
+      const sides = new Set((await statesOf(name)).map(({ isFound }) => isFound));
+      assert.equal(sides.size, 2, name);
+    }
+  });
+
+  it('fire in the same states in which pgcm status has their findings', async () => {
+    const tests = [];
+    for (const alert of Object.keys(alertFindings))
+      for (const { name, series, isFound, isMild } of await statesOf(alert))
+        tests.push({
+          name: `${alert} for ${name}, where the finding is ${isFound ? 'there' : 'missing'}`,
+          interval: '1m',
+          input_series: inputOf('pgcm', series),
+          promql_expr_test: [
+            {
+              expr: `group(ALERTS{alertname="${alert}", alertstate="firing"})`,
+              eval_time: `${MINUTES}m`,
+              exp_samples: isFound && !isMild ? [{ labels: '{}', value: 1 }] : [],
+            },
+          ],
+        });
     promtool('test', 'rules', temporaryFile(JSON.stringify({ rule_files: [rules], tests })));
   });
 });

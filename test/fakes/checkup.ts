@@ -19,6 +19,7 @@ export function checkupWith(server: Partial<ServerCheckup> = {}, more: Partial<C
       checksumFailures: [],
       blockers: [],
       replayBlockers: [],
+      missingHugePages: 0,
       ...{ idAges: [], horizonHolders: [], clients: [] },
       connections: { used: 10, total: 500, reserved: 3 },
       ...server,

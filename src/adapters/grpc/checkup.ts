@@ -114,6 +114,7 @@ const server = object({
   clients: many(
     object({ user: text, database: text, application: text, address: text, pids: many(integer) }),
   ),
+  missing_huge_pages: integer,
   session_uses: many(
     object({
       pid: integer,

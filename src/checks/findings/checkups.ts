@@ -68,6 +68,14 @@ function* ofServer(server: ServerCheckup, { runsPostgres }: Checkup): Generator<
     );
   }
   yield* archive(server.archive);
+  if (server.missingHugePages > 0) {
+    yield finding(
+      'huge-pages',
+      '',
+      'PostgreSQL has large buffers but no huge pages, so its processes exit slowly, and a switchover pauses longer',
+      `put vm.nr_hugepages = ${server.missingHugePages} into /etc/sysctl.d/60-postgresql.conf, and reboot this host. See "Huge pages" in docs/settings.md`,
+    );
+  }
 }
 
 const consequences = {

@@ -64,6 +64,8 @@ export interface ServerCheckup {
   readonly horizonHolders: readonly HorizonHolder[];
   /** Who has been connected for some seconds, except pgcm. */
   readonly clients: readonly ClientGroup[];
+  /** How many huge pages a server with large buffers would use, if it got none at its start. Otherwise 0. */
+  readonly missingHugePages: number;
 }
 
 /** How many IDs PostgreSQL has assigned since the oldest one that VACUUM has not frozen. */

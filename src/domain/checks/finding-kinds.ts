@@ -86,6 +86,7 @@ export const findingKinds = {
   'replay-lag': { status: 'needed', switchover: 'target', alert: 'warning', wait: 5_000 },
   'weak-commit': { status: 'note', switchover: 'notice' },
   slot: { status: 'note', switchover: 'notice', alert: 'warning' },
+  'huge-pages': { status: 'note' },
   'left-slot': { status: 'note' },
   'slot-not-ready': { status: 'note', switchover: 'target', wait: 20_000 },
   wraparound: { status: 'problem', switchover: 'notice', alert: 'critical', harms: 'spare' },

@@ -12,6 +12,7 @@ import { archiveQueue, replays, slots, weakCommits, whyCommitsWait } from './act
 import { checksumFailures } from './checksum-failures.js';
 import { clients } from './clients.js';
 import { horizonHolders, idAges } from './horizon.js';
+import { missingHugePages } from './huge-pages.js';
 import { hbaErrors, identErrors, readFileSettings, type FileSettings } from './config-errors.js';
 import { connectionSlots } from './connection-slots.js';
 import { closedAddresses, contradictions, missingFiles, nextSettings, slotConflicts } from './next-start.js';
@@ -95,6 +96,7 @@ export function checkServer(
       idAges: (await ifAllowed('pg_database', idAges(connection, Number(state['version'])))) ?? [],
       horizonHolders: (await ifAllowed('pg_prepared_xacts', horizonHolders(connection))) ?? [],
       clients: await clients(connection),
+      missingHugePages: options.socketDir.startsWith('/') ? await missingHugePages(connection) : 0,
     };
     return { server, dataDirectory };
   });

@@ -2,9 +2,11 @@ import assert from 'node:assert/strict';
 import { readFileSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
-import { limitFor } from '../../src/adapters/postgres/slots/slot-limit.js';
+import { RoundLogin } from '../../src/adapters/postgres/client/round-login.js';
+import { limitFor, limitSlots } from '../../src/adapters/postgres/slots/slot-limit.js';
 import { XminRelease } from '../../src/adapters/postgres/slots/slot-xmin.js';
 import { keepSlots } from '../../src/adapters/postgres/slots/slots.js';
+import { SLOTS_FOLLOW_DISK } from '../../src/domain/operations/sizing.js';
 import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
 import { hasStreamingStandby, Members, startAsStandbyOf } from './server-members.js';
@@ -73,6 +75,32 @@ describe('what replication slots may hold back', () => {
       await becomes(16_384);
       await update();
       await suitsDisk(pg01, 16_384);
+    });
+
+    it('exceeds those 16 GB on a large disk only with the setting of `pgcm init`, and still shrinks', async () => {
+      const withRoom = async (gigabytes: number): Promise<void> => {
+        const login = new RoundLogin(pg01.options.local);
+        const disk = { size: 4_096 * 2 ** 30, room: gigabytes * 2 ** 30 };
+        await limitSlots(pg01.options, login, never, () => Promise.resolve(disk)).finally(() =>
+          login.close(),
+        );
+      };
+      writeFileSync(file(pg01), initial.get(pg01) ?? '');
+      await pg01.ask('SELECT pg_reload_conf()');
+      await withRoom(3_000);
+      await becomes(16_384);
+      pg01.configure(`${SLOTS_FOLLOW_DISK} = on`);
+      await pg01.ask('SELECT pg_reload_conf()');
+      await eventually(
+        async () => (await pg01.ask(`SELECT current_setting('${SLOTS_FOLLOW_DISK}', true)`)) === 'on',
+      );
+      await withRoom(3_000);
+      await becomes(1_024 * 1_024);
+      await withRoom(200);
+      await becomes(100 * 1_024);
+      pg01.configure('max_slot_wal_keep_size = 20GB');
+      await withRoom(3_000);
+      await becomes(20 * 1_024);
     });
 
     it('is corrected if it was copied from a member with a larger disk', async () => {

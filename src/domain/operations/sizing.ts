@@ -10,6 +10,12 @@ export interface HostSize {
   readonly walDisk: number;
 }
 
+/**
+ * If it is on, the 16 GB of `pgcm create` no longer bound the WAL that slots keep. A size in the spec would not shrink
+ * as the disk fills, and would hide the administrator's own. Earlier releases refuse names that begin with `pgcm.`.
+ */
+export const SLOTS_FOLLOW_DISK = 'pgcm_slots.follow_disk';
+
 const [MB, GB] = [1_024 ** 2, 1_024 ** 3];
 
 const between = (least: number, value: number, most: number): number =>
@@ -54,6 +60,7 @@ export function settingsFor({ memory, processors, walDisk }: HostSize): Values {
     autovacuum_vacuum_scale_factor: '0.05',
     autovacuum_analyze_scale_factor: '0.05',
     hot_standby_feedback: 'on',
+    [SLOTS_FOLLOW_DISK]: 'on',
   };
 }
 

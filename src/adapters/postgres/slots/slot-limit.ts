@@ -1,5 +1,6 @@
 import { readFile, statfs } from 'node:fs/promises';
 import { basename, join } from 'node:path';
+import { SLOTS_FOLLOW_DISK } from '../../../domain/operations/sizing.js';
 import { WITHOUT_LOG } from '../../../domain/routing/session-settings.js';
 import { textOf, type Connection, type Row } from '../client/connection.js';
 import type { ServerOptions } from '../options.js';
@@ -12,7 +13,7 @@ const MEGABYTE = 1024 ** 2;
 /** In megabytes. A lower limit would cost a standby its slot after a short interruption. */
 const LOWEST_LIMIT = 64;
 
-/** The limit in the postgresql.conf of `pgcm create`, in megabytes. It is too high for a small disk. */
+/** The limit in the postgresql.conf of `pgcm create`, in megabytes. It is too high for a small disk, and too low for a large one. */
 const INITIAL_LIMIT = 16_384;
 
 /**
@@ -41,6 +42,7 @@ export async function limitSlots(
   { dataDirectory }: ServerOptions,
   login: RoundLogin,
   signal: AbortSignal,
+  measure = walDisk,
 ): Promise<void> {
   await login.step(signal, async (connection) => {
     const lines = await connection.query(
@@ -52,9 +54,10 @@ export async function limitSlots(
     const own = lines.find((line) => ownLimitIn(line) !== undefined);
     const others = lines.filter((line) => line !== own);
     const isChosen = (await Promise.all(others.map(isInitial))).includes(false);
-    const suitable = limitFor(await walDisk(connection, dataDirectory));
+    const suitable = limitFor(await measure(connection, dataDirectory));
     const current = own && ownLimitIn(own);
-    if (isChosen || (others.length > 0 && suitable >= INITIAL_LIMIT)) {
+    const exceedsInitial = others.length > 0 && suitable >= INITIAL_LIMIT;
+    if (isChosen || (exceedsInitial && !(await followsDisk(connection)))) {
       if (own !== undefined) await withdraw(connection);
     } else if (current === undefined || Math.abs(suitable - current) > current / 4) {
       await setWhileRunning(connection, { [SETTING]: `+${suitable}MB` });
@@ -67,6 +70,13 @@ export async function limitSlots(
       );
     }
   });
+}
+
+async function followsDisk(connection: Connection): Promise<boolean> {
+  const [row] = await connection.query(
+    `${WITHOUT_LOG} SELECT current_setting('${SLOTS_FOLLOW_DISK}', true) AS value`,
+  );
+  return /^(on|true|yes|1)$/i.test(textOf(row?.['value']));
 }
 
 async function withdraw(connection: Connection): Promise<void> {

@@ -8,7 +8,8 @@ import type {
   Served,
   VerifyState,
 } from './backup.js';
-import type { Coordination } from '../cluster/coordination.js';
+import type { Coordination, MemberReport } from '../cluster/coordination.js';
+import type { Entitlement } from '../replication/entitlement.js';
 import { memberIn } from '../operations/spec.js';
 import type { Milliseconds } from '../time.js';
 import { jobInWay, jobsIn } from '../operations/jobs.js';
@@ -111,16 +112,30 @@ export function hasJustFailed({ every }: BackupPolicy, last: Attempt | undefined
   return now - Date.parse(last.at) < Math.min(RETRY_AFTER, every);
 }
 
-/** A standby if there is one, so that the primary has no extra load. */
-export function verifier({ reports, spec }: Coordination, primary: string): string {
+/**
+ * A standby if there is one, so that the primary has no extra load, and preferably one for which no commit waits. A
+ * verification that runs stays where it is, because a move would discard its work.
+ */
+export function verifier(
+  { reports, spec }: Pick<Coordination, 'reports' | 'spec'>,
+  record: Pick<Entitlement, 'primary' | 'entitled'> | undefined,
+): string {
   const standbys = reports.filter(
     ({ name, state }) => state === 'standby' && !memberIn(spec, name).maintenance,
   );
-  return (
-    standbys
+  const lastOf = (some: readonly MemberReport[]): string | undefined =>
+    some
       .map(({ name }) => name)
       .sort()
-      .at(-1) ?? primary
+      .at(-1);
+  // An earlier release takes the last name, so two releases could each leave the work to the other.
+  const agree = new Set(standbys.map(({ build }) => build)).size === 1;
+  return (
+    lastOf(standbys.filter(({ job }) => job?.kind === 'verify')) ??
+    lastOf(standbys.filter(({ name, streams }) => agree && streams && !record?.entitled.has(name))) ??
+    lastOf(standbys) ??
+    record?.primary ??
+    ''
   );
 }
 

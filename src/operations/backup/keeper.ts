@@ -111,7 +111,7 @@ export class BackupKeeper implements Service {
 
   #isVerifier(known: Coordination): boolean {
     const { shared, member } = this.#options;
-    return verifier(known, shared.trusted?.primary ?? '') === member;
+    return verifier(known, shared.trusted) === member;
   }
 
   #mayRun(kind: JobKind, { repository, keep }: BackupPolicy): boolean {

@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import { geteuid, kill } from 'node:process';
 import { PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { statOf } from '../../../util/effort.js';
+import { effortOf, statOf } from '../../../util/effort.js';
+import { watchProgress } from '../../../util/time/advancing.js';
 import { until } from '../../../util/time/until.js';
 import { fileCache } from '../../../util/files/file-cache.js';
 
@@ -35,7 +36,7 @@ const PROGRAMS = new Set(['postgres', 'pg_rewind', 'pg_basebackup', 'initdb', 'p
  */
 const FORKED = 0x40;
 
-/** How long to wait for processes to exit after SIGKILL. */
+/** How long processes may stand still after SIGKILL. The exit itself takes longer the more buffers they have touched. */
 export const KILL_LIMIT: Milliseconds = 10_000;
 
 /** Finds the running postmaster of this data directory. Fast, because it checks only the PID in postmaster.pid. */
@@ -119,13 +120,17 @@ async function killAll(
   signal: AbortSignal,
 ): Promise<void> {
   let left: readonly DataProcess[] = [];
-  const areGone = async (): Promise<boolean> => {
+  let hasStalled = false;
+  const isOver = async (): Promise<boolean> => {
     left = await find();
     for (const { pid } of left) sendSignal(pid, 'SIGKILL');
-    return left.length === 0;
+    return left.length === 0 || hasStalled;
   };
-  if (await until(areGone, { what: "killing PostgreSQL's processes", every: 2, limit: timeout }, signal))
-    return;
+  const what = "killing PostgreSQL's processes";
+  const gauge = effortOf(() => left.map(({ pid }) => pid));
+  const endWatch = watchProgress({ what, gauge, stall: timeout }, () => (hasStalled = true));
+  await until(isOver, { what, every: 2 }, signal).finally(endWatch);
+  if (left.length === 0) return;
   const pids = left.map(({ pid }) => pid).join(', ');
   throw new PgcmError(
     'timed-out',

@@ -30,7 +30,8 @@ function count(
     size: 100n,
     segmentOf: (position: bigint) => position - (position % 100n),
     endingAfter: () => Promise.resolve({ why: 'clean', ...tail }),
-    span: () => Promise.resolve({ first, last }),
+    firstSegment: () => Promise.resolve(first),
+    lastSegment: () => Promise.resolve(last),
     read(range: { first: bigint; last: bigint }, onRecord: (record: WalRecord) => void) {
       assert.ok(range.first >= first && range.first <= last);
       for (const [at, xid, manager, text] of [running, ...lines])

@@ -21,7 +21,12 @@ export interface MemberWal {
   ): Promise<bigint>;
 
   /** The same during a replay. This reads only the last WAL, so the replay may still end at earlier damage. */
-  reachOf(timeline: number, replayed: bigint | undefined, signal: AbortSignal): Promise<bigint>;
+  reachOf(
+    timeline: number,
+    replayed: bigint | undefined,
+    signal: AbortSignal,
+    onProgress?: (position: bigint) => void,
+  ): Promise<bigint>;
 
   /**
    * How far a member whose WAL ends at `after` can stream from here. It is 0 if the data is on another timeline, if

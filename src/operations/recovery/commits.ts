@@ -26,10 +26,11 @@ export async function lastCommitTime(
   last: bigint,
   signal: AbortSignal,
 ): Promise<string | undefined> {
-  const { first } = await wal.span();
   // Each attempt reads twice as far back.
   for (let back = 0n; ; back = 2n * back + wal.size) {
-    const from = last - back > first ? wal.segmentOf(last - back) : first;
+    const wanted = back < last ? wal.segmentOf(last - back) : 0n;
+    const first = await wal.firstSegment(wanted - wal.size);
+    const from = wanted > first ? wanted : first;
     const { lastCommit } = await wal.ending(from, { signal, mayStartInRecord: true });
     if (lastCommit !== undefined) return new Date(lastCommit).toISOString();
     if (from === first) return undefined;
@@ -97,10 +98,10 @@ export async function countLostCommits(
   const written = !isIncomplete && recovered.position > fork ? recovered.position : undefined;
   // This comes first, because the WAL may still grow.
   const tail = await wal.endingAfter(fork, { signal, written, until: end });
-  const { first: oldest, last } = await wal.span();
+  const before = wal.segmentOf(fork) - wal.size;
+  const [oldest, last] = [await wal.firstSegment(before), await wal.lastSegment()];
   const doubt = fork < oldest ? 'PostgreSQL has removed the first WAL that it wrote after the loss' : '';
   let found: LostCommits = { ...none, doubt };
-  const before = wal.segmentOf(fork) - wal.size;
   const changes = new Changes();
   let reached = 0n;
   const onRecord = (record: WalRecord): void => {

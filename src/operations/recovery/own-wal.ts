@@ -59,11 +59,12 @@ async function reachOf(
   timeline: number,
   replayed: bigint | undefined,
   signal: AbortSignal,
+  onProgress?: (position: bigint) => void,
 ): Promise<bigint> {
   const wal = await WalFiles.open(options, signal);
   if (wal.timeline > timeline) return passedAt(wal.lineage, timeline);
   const from = replayed ?? wal.control.redo;
-  const { last } = await wal.span();
+  const last = await wal.lastSegment(onProgress);
   // The last record can be longer than a segment.
   for (let back = 0n; last - back > from; back = 2n * back + wal.size) {
     const { end, lastRecord } = await wal.ending(last - back, { signal, mayStartInRecord: true });
@@ -72,7 +73,7 @@ async function reachOf(
   const { end } = await wal.ending(from, { signal });
   // A restartpoint may have removed the files meanwhile.
   const { redo } = (await WalFiles.open(options, signal)).control;
-  return redo > end ? reachOf(options, timeline, redo, signal) : end;
+  return redo > end ? reachOf(options, timeline, redo, signal, onProgress) : end;
 }
 
 async function offer(

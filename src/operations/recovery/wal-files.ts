@@ -72,13 +72,25 @@ export class WalFiles {
     return undefined;
   }
 
-  /** The segments before and after the last checkpoint, as far as they have no gap. */
-  async span(): Promise<{ readonly first: bigint; readonly last: bigint }> {
-    const start = await this.#segmentOfCheckpoint();
-    let [first, last] = [start, start];
-    while (first > 0n && (await this.fileOf(first - this.size)) !== undefined) first -= this.size;
-    while ((await this.fileOf(last + this.size)) !== undefined) last += this.size;
-    return { first, last };
+  /** The last segment that follows the last checkpoint without a gap. */
+  async lastSegment(onProgress?: WalReading['onProgress']): Promise<bigint> {
+    let last = await this.#segmentOfCheckpoint();
+    while ((await this.fileOf(last + this.size)) !== undefined) {
+      last += this.size;
+      onProgress?.(last);
+    }
+    return last;
+  }
+
+  /**
+   * The first segment that leads to the last checkpoint without a gap. Slots can keep many thousand files, so the
+   * search ends at the segment of `wanted`.
+   */
+  async firstSegment(wanted: bigint): Promise<bigint> {
+    let first = await this.#segmentOfCheckpoint();
+    while (first > wanted && first > 0n && (await this.fileOf(first - this.size)) !== undefined)
+      first -= this.size;
+    return first;
   }
 
   /**

@@ -88,9 +88,10 @@ export class OwnEnd {
     // After a claim, the position may include the WAL of a promotion that has failed.
     if (isFinal && known !== undefined && highest === timeline) return known;
     return this.#readOnce(['end', run, timeline, isFinal, known], signal, (on, onProgress) =>
-      (isFinal ? wal.endOf(timeline, known, on, onProgress) : wal.reachOf(timeline, replayed, on)).catch(
-        () => known,
-      ),
+      (isFinal
+        ? wal.endOf(timeline, known, on, onProgress)
+        : wal.reachOf(timeline, replayed, on, onProgress)
+      ).catch(() => known),
     );
   }
 

@@ -2,12 +2,11 @@ import { PgcmError } from '../../domain/errors.js';
 import type { UpgradeFindings } from '../../domain/operations/upgrade-state.js';
 import { textOf } from '../../adapters/postgres/client/connection.js';
 import { prepareRunning } from '../../adapters/postgres/data/create.js';
+import { analyseDatabase, QUIET } from './analyse.js';
 import { namesEverywhere, some } from './survey.js';
 import type { Tools } from './tools.js';
 
 /** The primary's work once the new version runs. */
-
-const QUIET = 'SET statement_timeout = 0; SET synchronous_commit = local; SET vacuum_cost_delay = 0';
 
 /** pg_upgrade has analysed the catalogs, and a bad plan for a small table does no harm. */
 const LARGEST_TABLES = `SELECT string_agg(name, ', ') AS names FROM (
@@ -18,9 +17,9 @@ const OUTDATED_EXTENSIONS =
   'SELECT name FROM pg_available_extensions WHERE installed_version <> default_version';
 
 /** ANALYZE evaluates the expressions of indexes. So its error can quote a row, and must not get into etcd. */
-async function analyse(tools: Tools, statements: readonly string[], database: string): Promise<void> {
+async function analyse(tools: Tools, database: string, work: Promise<unknown>): Promise<void> {
   try {
-    await tools.ask(statements, database);
+    await work;
   } catch (error) {
     const { code, severity } = ((error as Error).cause ?? {}) as { code?: string; severity?: string };
     if (severity === undefined) throw error;
@@ -39,8 +38,8 @@ export async function analyseRoughly(tools: Tools): Promise<void> {
     if (names)
       await analyse(
         tools,
-        [`${QUIET}; SET default_statistics_target = 1`, `ANALYZE ${textOf(names)}`],
         database,
+        tools.ask([`${QUIET}; SET default_statistics_target = 1`, `ANALYZE ${textOf(names)}`], database),
       );
   }
 }
@@ -48,8 +47,8 @@ export async function analyseRoughly(tools: Tools): Promise<void> {
 export async function afterwards(tools: Tools): Promise<UpgradeFindings> {
   // A new version can have new roles that pgcm needs.
   await prepareRunning(tools.options, tools.signal);
-  // Unlike vacuumdb, ANALYZE includes partitioned tables. Outside a transaction, it commits after each table.
-  for (const database of await tools.databases()) await analyse(tools, [QUIET, 'ANALYZE'], database);
+  for (const database of await tools.databases())
+    await analyse(tools, database, analyseDatabase(tools.loginTo(database), tools.signal));
   const outdated = await namesEverywhere(tools, OUTDATED_EXTENSIONS);
   const names = [...new Set(outdated.map(([, name]) => name))];
   const where = (name: string): string =>

@@ -66,18 +66,17 @@ export class Tools {
     }
   }
 
+  loginTo(database: string): ServerOptions['local'] {
+    return { ...this.options.local, database, timeout: LIMIT };
+  }
+
   /** Asks the member's own server. @returns the rows of the last statement */
   ask(sql: string | readonly string[], database = this.options.local.database): Promise<readonly Row[]> {
-    return withConnection(
-      { ...this.options.local, database, timeout: LIMIT },
-      LIMIT,
-      this.signal,
-      async (connection) => {
-        let rows: readonly Row[] = [];
-        for (const statement of [sql].flat()) rows = await connection.query(statement);
-        return rows;
-      },
-    );
+    return withConnection(this.loginTo(database), LIMIT, this.signal, async (connection) => {
+      let rows: readonly Row[] = [];
+      for (const statement of [sql].flat()) rows = await connection.query(statement);
+      return rows;
+    });
   }
 
   async databases(): Promise<readonly string[]> {

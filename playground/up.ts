@@ -28,6 +28,8 @@ export interface UpOptions {
   readonly apps?: number | undefined;
   /** Whether a power loss discards unsynced writes ('losing') or not ('keeping', the default). */
   readonly disks?: DiskKind | undefined;
+  /** Whether the hosts' files are on this machine's disk, and not in memory. */
+  readonly isOnDisk?: boolean;
   /**
    * How Pacemaker fences a lost node. The default, 'playground', uses the playground's simulated power switch.
    */
@@ -108,6 +110,7 @@ export async function bringUp(
         controlSocket: paths.controlSocket,
         powerSocket: paths.powerSocket,
         disks: options.disks ?? 'keeping',
+        realDisk: options.isOnDisk === true ? cacheRoot(environment) : undefined,
         fencing: kind.fences ? (options.fencing ?? 'playground') : 'none',
         repository: options.repository ?? repository,
         start,

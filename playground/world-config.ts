@@ -53,6 +53,8 @@ export interface WorldConfig {
    */
   readonly layerWork: string;
   readonly disks: DiskKind;
+  /** A folder on a real disk, which then holds the hosts' files. Without it, they are in memory. */
+  readonly realDisk?: string | undefined;
   readonly fencing: FencingKind;
   /** The time at which `playground up` ran, in ISO format. */
   readonly since: string;

@@ -26,9 +26,10 @@ Benchmarks
   import      How long must clients wait in \`pgcm import\`, and how long does its copy take, compared with
               pg_dump | psql? It makes --runs moves, to the cluster and back in turn. --only chooses the source:
               many (1,000 tables and 100 MB), or busy (2 GB under pgbench, for which it also measures the lag).
-  size        What grows with the data? Under pgbench and on a real disk, it makes a backup, --runs switchovers, a
-              power loss, a rejoin, a rebuild and a restore: first with a tenth of --gigabytes (5), and then with all.
-              It fails if a write is lost. The hosts share a disk of 40 GB, which must hold four copies and their WAL.
+  size        How long do jobs take with --gigabytes (2) in --relations (15000), on a real disk, while pgbench writes
+              at full speed? It reports their phases, and checks the time left that pgcm prints. --only chooses from
+              backup, verify, switchover (--runs times, 1), rejoin, restart, rebuild, basebackup, restore and patroni.
+              It fails if a write is lost. The hosts share a disk of 40 GB, which must hold five copies and their WAL.
   routes      How fast do many proxies redirect their PgBouncer when the primary changes?
   idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?
   outage      How soon does a proxy use a new primary after all etcd members have been killed, or frozen?

@@ -13,12 +13,13 @@ import { idleBenchmark } from '../idle/idle.js';
 import { withEqualPriority } from '../installed/priority.js';
 import { longReportBenchmark } from '../switchover/long-report.js';
 import { lossBenchmark } from '../loss/loss.js';
-import { milliseconds, oneOf, wholeNumber } from './program.js';
+import { milliseconds, oneOf, UsageError, wholeNumber } from './program.js';
 import type { SwitchoverOptions } from '../switchover/switchover-run.js';
 import { benchWithPgbench, benchWithProxies, switchoverBenchmark } from '../switchover/switchover.js';
 import { withPlayground, type PlaygroundChoice } from '../cluster/with-playground.js';
 import { benchCold } from '../switchover/cold.js';
 import { benchRecycled } from '../switchover/recycled.js';
+import { sizeSteps } from '../size/jobs.js';
 import { benchSize } from '../size/size.js';
 import { isInstalled, speedOf, workloadOf } from './conditions.js';
 
@@ -30,17 +31,18 @@ export function benchOnPlayground(bench: Name, values: Values, output: Output): 
   const needsNative = bench === 'backup' || bench === 'archive' || bench === 'size';
   const choice = choosePlayground(bench, needsNative ? { ...values, cluster: 'native' } : values, output);
   const isIdle = bench === 'idle';
-  const runs = wholeNumber('runs', values.runs ?? (isIdle ? '2' : '5'), 1);
+  const runs = wholeNumber('runs', values.runs ?? (isIdle ? '2' : bench === 'size' ? '1' : '5'), 1);
   if (bench === 'backup')
     return withPlayground(choice, (playground) =>
       benchBackup(playground, { runs, scale: scaleOf(values), ...output }),
     );
   if (bench === 'size') {
-    const gigabytes = wholeNumber('gigabytes', values.gigabytes ?? '5', 1);
-    const rate = wholeNumber('pgbench-rate', values['pgbench-rate'], 1);
-    return withPlayground({ ...choice, installed: { isOnDisk: true } }, (playground) =>
-      benchSize(playground, { runs, gigabytes, rate, ...output }),
-    );
+    const shape = {
+      gigabytes: gigabytesIn(values.gigabytes ?? '2'),
+      relations: wholeNumber('relations', values.relations ?? '15000', 20),
+    };
+    const only = values.only?.split(',').map((name) => oneOf('only', name, sizeSteps)) ?? sizeSteps;
+    return benchSize(choice, { runs, shape, only, ...output });
   }
   if (bench === 'archive') {
     const seconds = wholeNumber('seconds', values.seconds ?? '300', 10);
@@ -144,6 +146,11 @@ function defaultSeconds({ pgbench, busy, against, backups }: Values): { before: 
   if (pgbench) return { before: '10', after: '10' };
   if (busy) return { before: '6', after: '5' };
   return against === undefined && !backups ? { before: '3', after: '3' } : { before: '1', after: '1' };
+}
+
+function gigabytesIn(text: string): number {
+  if (/^\d+(\.\d+)?$/.test(text) && Number(text) > 0) return Number(text);
+  throw new UsageError(`--gigabytes: '${text}' is not a size such as 2 or 0.5`);
 }
 
 function scaleOf(values: Values): number {

@@ -12,7 +12,7 @@ export interface PlaygroundChoice {
   /** Options for a new playground. By default, its hosts run a cluster with Pacemaker and pgcm. */
   readonly up?: Pick<
     UpOptions,
-    'cluster' | 'agent' | 'apps' | 'until' | 'instead' | 'release' | 'repository' | 'disks'
+    'cluster' | 'agent' | 'apps' | 'until' | 'instead' | 'release' | 'repository' | 'disks' | 'isOnDisk'
   >;
   /** If set, the hosts are installed as the README says, with the package of this checkout or of `commit`. */
   readonly installed?: Pick<InstalledOptions, 'commit' | 'isOnDisk'> | undefined;

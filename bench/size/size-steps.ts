@@ -1,5 +1,4 @@
 /** Measures the steps of `bench size`, while pgbench runs, and another client notes each acknowledged row. */
-import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../../playground/client.js';
 import type { DaemonName } from '../../playground/clusters/kind.js';
 import type { HostStatus } from '../../playground/protocol.js';
@@ -7,29 +6,13 @@ import { machineClock } from '../common/clock.js';
 import { waitUntilNothingMissing } from '../cluster/cluster.js';
 import type { InsideProgram } from '../load/inside-program.js';
 import { longestGap } from '../common/measure.js';
-import { Pgbench } from '../load/pgbench.js';
 import type { Ack, LoadRecord } from '../load/records.js';
 import { spreadClients, startLoad, stopLoad, oneTable } from '../load/under-load.js';
-
-export const LONGEST_MS = 3_600_000;
-
-/** How long pgbench runs before each step. */
-const LEAD_MS = 3_000;
-
-export interface StepFigures {
-  readonly step: string;
-  readonly took_ms: number;
-  readonly stall_ms: number;
-  readonly errors: number;
-  readonly pgbench_transactions: number;
-  readonly pgbench_errors: number;
-  /** The highest resident memory of one daemon since the step before. */
-  readonly supervise_peak_mb: number;
-  readonly proxy_peak_mb: number;
-}
+import { LONGEST_MS } from './size-data.js';
+import { describeStep, type Details, type StepFigures } from './size-table.js';
+import { whileWriting } from './writers.js';
 
 interface StepOptions {
-  readonly rate: number;
   readonly print: (line: string) => void;
   readonly signal: AbortSignal;
 }
@@ -57,35 +40,31 @@ export class Steps {
   }
 
   /** Each step has its own pgbench, because that gives up after an error. */
-  async take(step: string, work: () => Promise<void>): Promise<void> {
+  async take(step: string, work: () => Promise<Details>): Promise<void> {
     const { print, signal } = this.options;
-    const pgbench = await Pgbench.start(this.playground, this.bouncer, this.options, LONGEST_MS / 1_000);
-    try {
-      await delay(LEAD_MS, undefined, { signal });
+    const target = `host=${this.bouncer.address} port=6432`;
+    const { result, ...pgbench } = await whileWriting(this.playground, target, signal, async () => {
       const from = machineClock();
-      await work();
+      const details = await work();
       const to = machineClock();
       await this.untilWritten();
-      const stall = longestGap(this.acks, { from, to });
-      const figures: StepFigures = {
-        step,
-        took_ms: Math.round(to - from),
-        stall_ms: Math.round(stall.to - stall.from),
-        errors: this.load.records.filter((one) => one.kind === 'failure' && one.done > from).length,
-        pgbench_transactions: pgbench.counts.transactions,
-        pgbench_errors: pgbench.counts.errors,
-        supervise_peak_mb: await this.#peakOf('supervise'),
-        proxy_peak_mb: await this.#peakOf('proxy'),
-      };
-      this.figures.push(figures);
-      print(
-        Object.entries(figures)
-          .map((pair) => pair.join('='))
-          .join(' '),
-      );
-    } finally {
-      await pgbench.stop();
-    }
+      return { from, to, details };
+    });
+    const { from, to, details } = result;
+    const stall = longestGap(this.acks, { from, to });
+    const figures: StepFigures = {
+      step,
+      took_ms: Math.round(to - from),
+      stall_ms: Math.round(stall.to - stall.from),
+      errors: this.load.records.filter((one) => one.kind === 'failure' && one.done > from).length,
+      pgbench_transactions: pgbench.transactions,
+      pgbench_errors: pgbench.errors,
+      supervise_peak_mb: await this.#peakOf('supervise'),
+      proxy_peak_mb: await this.#peakOf('proxy'),
+      ...details,
+    };
+    this.figures.push(figures);
+    for (const line of describeStep(figures)) print(line);
   }
 
   /** Waits for the acknowledgement of a write that is sent from now on. */

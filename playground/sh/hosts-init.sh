@@ -21,14 +21,7 @@ mkdir -p "$2"
 if [ -z "$5" ]; then
     mount -t tmpfs -o mode=0755 tmpfs "$2"
 else
-    # The file has no name once it is mounted, so it ends with the hosts. Direct I/O keeps it out of the page cache.
-    image=$(mktemp -p "$5")
-    truncate --size 40G "$image"
-    mkfs.ext4 -q -E lazy_journal_init=1 "$image"
-    device=$(losetup --find --show --direct-io=on "$image")
-    mount -o noinit_itable "$device" "$2"
-    losetup --detach "$device"
-    rm "$image"
+    sh "$(dirname "$0")/real-disk.sh" "$5" "$2"
 fi
 echo '127.0.0.1 localhost' >"$2/hosts"
 ln -s "$3" "$2/build"

@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path';
 import { messageOf, PlaygroundError } from '../errors.js';
 import { runChecked } from '../exec.js';
 import { baseOf } from '../layer.js';
+import { script } from '../paths.js';
 import type { WorldStatus } from '../protocol.js';
 import type { WorldConfig } from '../world-config.js';
 import { Host } from './host.js';
@@ -63,8 +64,9 @@ export class World {
   }
 
   private async mountDisks(): Promise<void> {
-    const { world, layer, layerWork, powerSocket } = this.config;
-    await this.mount('tmpfs', 'mode=0755', world);
+    const { world, layer, layerWork, powerSocket, realDisk } = this.config;
+    if (realDisk === undefined) await this.mount('tmpfs', 'mode=0755', world);
+    else await runChecked('sh', [script('real-disk.sh'), realDisk, world], { timeoutMs: 60_000 });
     const layerRoot = join(world, 'layer');
     for (const folder of [layerRoot, dirname(powerSocket)]) mkdirSync(folder);
     // This overlay puts the layer on top of a base file system. The layer is the upperdir, although nothing writes to

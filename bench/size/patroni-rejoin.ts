@@ -30,9 +30,9 @@ export function patroniRejoin({ name, up, log, signal }: PlaygroundChoice, shape
       await makeDirty(playground, lost.name);
       await waitUntilNothingMissing(() => missingReplication(playground), patience, signal);
       await untilReplayed(playground, signal);
-      await whileWriting(playground, `host=${lost.address}`, signal, () =>
-        killWhileWriting(playground, lost.name),
-      );
+      // A dead host closes no connection, so these clients must give up by themselves.
+      const impatient = `host=${lost.address} keepalives_idle=1 keepalives_interval=1 tcp_user_timeout=3000`;
+      await whileWriting(playground, impatient, signal, () => killWhileWriting(playground, lost.name));
       await waitUntilNothingMissing(() => primaryOf(playground).then(() => undefined), patience, signal);
       const { address } = await primaryOf(playground);
       const { result } = await whileWriting(playground, `host=${address}`, signal, () =>

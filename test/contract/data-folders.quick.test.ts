@@ -13,6 +13,9 @@ import { dirname, join } from 'node:path';
 import { after, afterEach, beforeEach, describe, it, mock } from 'node:test';
 import { exchangeData, finishExchange, wantedLayout } from '../../src/adapters/postgres/disk/exchange.js';
 import { allLimits } from '../../src/adapters/postgres/disk/limits.js';
+import { returnLogs, shelterLogs } from '../../src/adapters/postgres/disk/own-logs.js';
+import { disksOf } from '../../src/adapters/postgres/disk/sync.js';
+import { startSync } from '../../src/adapters/postgres/process/start-sync.js';
 import { dropData, dropRetired, placeFor } from '../../src/adapters/postgres/disk/places.js';
 import { FOR_RUNNING_MEMBER, Room } from '../../src/adapters/postgres/disk/room.js';
 import { sideFolder } from '../../src/adapters/postgres/disk/side-folders.js';
@@ -53,6 +56,43 @@ function fill(data: string, text: string): void {
   write(join(data, 'PG_VERSION'), '15\n');
   for (const name of FILES) write(join(data, name), text);
 }
+
+describe('a member with several disks', () => {
+  for (const disk of ['data', 'data/log'])
+    it(`keeps its logs during a rewind if ${disk} is a mount point`, async () => {
+      fill(at('data'), 'old');
+      write(at('data/log/mon.log'), 'own');
+      await root.mount(at(disk));
+      await shelterLogs(member.options, 'rewind');
+      assert.ok(!existsSync(at('data/log/mon.log')));
+      assert.ok(!readdirSync(at('data')).some((name) => name.includes('pgcm')));
+      for (const name of ['mon', 'tue']) write(at(`data/log/${name}.log`), 'source');
+      await returnLogs(member.options);
+      assert.equal(readFileSync(at('data/log/mon.log'), 'utf8'), 'own');
+      for (const path of ['data/log/tue.log', 'state/logs', 'data.pgcm-logs'])
+        assert.ok(!existsSync(at(path)), path);
+    });
+
+  it('keeps the newest logs if the state directory has no room for all', async () => {
+    fill(at('data'), 'old');
+    for (const [time, name] of ['b', 'c', 'a'].entries()) {
+      write(at('data/log', name), 'x'.repeat(400_000));
+      fs.utimesSync(at('data/log', name), time, time);
+    }
+    await root.mount(at('data'));
+    await root.mount(at('state'), '1M');
+    await shelterLogs(member.options, 'rewind');
+    await returnLogs(member.options);
+    assert.deepEqual(readdirSync(at('data/log')).sort(), ['a', 'c']);
+  });
+
+  it('syncs a mount on pg_wal, which the syncfs of PostgreSQL would miss', async () => {
+    fill(at('data'), 'old');
+    await root.mount(at('data/pg_wal'));
+    assert.deepEqual(await disksOf(at('data')), [at('data'), at('data/pg_wal')]);
+    assert.deepEqual(await startSync(member.options), {});
+  });
+});
 
 describe('deleting and renaming folders', () => {
   it('follows no link, and enters no other mount, even of the same device', async () => {

@@ -22,6 +22,7 @@ import { markUnfinished, unfinishedWork } from '../../src/adapters/postgres/data
 import { eventually } from '../support/eventually.js';
 import { BINARIES } from './binaries.js';
 import { Member } from './server-member.js';
+import { untilDropped } from '../../src/adapters/postgres/disk/places.js';
 import { becomeServerUser } from './server-process.js';
 import { mayReplace } from '../support/permits.js';
 import { FailedCopy } from '../../src/domain/replication/failed-copy.js';
@@ -210,6 +211,7 @@ describe('copying the data of the primary', () => {
     await markUnfinished(member.options, 'copy');
     await copyData();
     assert.equal(await unfinishedWork(member.options), undefined);
+    await untilDropped(member.options);
     assert.ok(!existsSync(`${dataDirectory}.pgcm-old`));
     await member.start();
     await member.catchesUpWith(primary);

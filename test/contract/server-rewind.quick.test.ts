@@ -1,5 +1,15 @@
 import assert from 'node:assert/strict';
-import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
@@ -51,6 +61,36 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
       assert.deepEqual(await compare(old.options, next.upstream, never), { kind: 'fits' });
     });
   }
+
+  it("keeps the member's own logs, and none of the files that the primary has ready for future WAL", async () => {
+    const wal = ({ options }: Member): string => join(options.dataDirectory, 'pg_wal');
+    for (const { options } of [old, next]) {
+      mkdirSync(join(options.dataDirectory, 'audit'));
+      writeFileSync(join(options.dataDirectory, 'audit', options.member), '');
+      writeFileSync(join(options.dataDirectory, 'current_logfiles'), `stderr audit/${options.member}\n`);
+    }
+    const future = String(await next.ask('SELECT pg_walfile_name(pg_current_wal_lsn() + 2 ^ 28::numeric)'));
+    writeFileSync(join(wal(next), future), '');
+    const isSyncing: boolean[] = [];
+    await rewind(old.options, next.upstream, never, mayReplace, ({ copied, total }) =>
+      isSyncing.push(copied === total),
+    );
+    assert.equal(isSyncing.at(-1), true);
+    assert.deepEqual(readdirSync(join(old.options.dataDirectory, 'audit')), ['pg01']);
+    assert.ok(!existsSync(join(wal(old), future)));
+    await old.start();
+    await old.catchesUpWith(next);
+  });
+
+  it('succeeds if the primary is idle at the begin of a WAL file that it has not made yet', async () => {
+    await next.ask('SELECT pg_switch_wal()');
+    const unused = String(await next.ask('SELECT pg_walfile_name(pg_current_wal_insert_lsn())'));
+    rmSync(join(next.options.dataDirectory, 'pg_wal', unused), { force: true });
+    await rewind(old.options, next.upstream, never, mayReplace);
+    await next.ask('INSERT INTO t VALUES (0)');
+    await old.start();
+    await old.catchesUpWith(next);
+  });
 
   it('a refused login of pg_rewind leads to another attempt, and not to a new copy', async () => {
     const [real, binDir] = [old.options.binDir, join(old.folder, 'bin')];

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { afterEach, beforeEach, it } from 'node:test';
+import { untilDropped } from '../../src/adapters/postgres/disk/places.js';
 import { copy } from '../../src/adapters/postgres/data/copy.js';
 import { create } from '../../src/adapters/postgres/data/create.js';
 import { markUnfinished, unfinishedWork } from '../../src/adapters/postgres/data/state-files.js';
@@ -14,7 +15,7 @@ export const needsRealTime = 'scripts stand in for the programs of PostgreSQL';
 const never = new AbortController().signal;
 let disk: MemberDisk;
 beforeEach(() => void (disk = new MemberDisk()));
-afterEach(() => disk.remove());
+afterEach(() => untilDropped(disk.options).then(() => disk.remove()));
 
 const BAD_PAGE = `echo 'WARNING:  checksum verification failed in file "./base/5/9", block 3: calculated 1 but expected 2
 pg_basebackup: error: checksum error occurred' >&2; exit 1`;
@@ -35,6 +36,7 @@ const run = (discards?: boolean, reasons: string[] = []): Promise<void> =>
 it('a complete copy replaces the tables and what a killed one has left, and keeps the files of the site', async () => {
   disk.put('data.pgcm-new/half');
   await run();
+  await untilDropped(disk.options);
   assert.deepEqual([readdirSync(disk.at('data/base')), readdirSync(disk.at('fast'))], [['new'], ['dump']]);
   assert.match(readFileSync(disk.at('data/postgresql.conf'), 'utf8'), /work_mem/);
   assert.deepEqual(

@@ -31,6 +31,20 @@ export async function removeTree(path: string): Promise<readonly string[]> {
   return mounts;
 }
 
+/** Like `removeTree`, but one file at a time. So the other file operations of this process need not queue behind it. */
+export async function removeGently(path: string): Promise<readonly string[]> {
+  const real = await located(path);
+  const mounts = await mountsIn(real);
+  const empty = async (folder: string): Promise<void> => {
+    for (const entry of (await ifExists(readdir(folder, { withFileTypes: true }))) ?? []) {
+      const inner = join(folder, entry.name);
+      if (!mounts.includes(inner)) await (entry.isDirectory() ? empty(inner) : removeFile(inner));
+    }
+  };
+  if (!mounts.includes(real) && (await ifExists(lstat(real)))?.isDirectory() === true) await empty(real);
+  return removeTree(real);
+}
+
 /**
  * Like `removeTree`, for a folder that may be a disk of its own. That disk is emptied too.
  * @param spared real paths that stay

@@ -54,6 +54,7 @@ export const damageMeanings = {
   'earlier-data': 'not parsed',
   programs: 'not parsed',
   configuration: 'not parsed',
+  logs: 'not parsed',
   check: 'not parsed',
   import: 'not parsed',
   places: 'not parsed',

@@ -18,6 +18,7 @@ export type StateEntry =
   | 'proven-run' // the postmaster that is known to have all WAL that this member has confirmed
   | 'slots' // the replication slots that pgcm has created
   | 'configuration' // a copy of this member's configuration files, while its data is replaced
+  | 'logs' // the logs from the data directory during a rewind, if they cannot wait beside it
   | 'moved-from' // the postgresql.conf that a major upgrade has moved into the data directory
   | 'check' // a folder in which PostgreSQL checks new settings
   | 'import' // a server in which an import rehearses a schema

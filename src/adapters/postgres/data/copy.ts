@@ -11,13 +11,13 @@ import { wantedLayout } from '../disk/exchange.js';
 import { isEmpty, namesIn, WAL } from '../disk/layout.js';
 import { placeFor } from '../disk/places.js';
 import { diskOf, FOR_HOST, Room, type Need } from '../disk/room.js';
+import { canSyncAtOnce, syncAtOnce } from '../disk/sync.js';
 import { SIZED_TABLESPACES, tablespacesShape, totalSize, type Tablespace } from '../disk/tablespaces.js';
 import { saveLeftWal } from '../archive/left-wal.js';
 import type { ServerOptions } from '../options.js';
 import { restoreConfiguration, saveConfiguration } from './own-configuration.js';
 import { askMember, readPrimaryWal } from '../wal/primary-wal.js';
 import { programOf, reasonIn, runOnData } from '../process/programs.js';
-import { fetchingWal } from './fetch-wal.js';
 import { advanceSlot } from '../slots/own-slot.js';
 import { beginOf, SEGMENT_NAME } from '../wal/wal-segment.js';
 import { BackgroundJob } from '../../../util/tasks/background-job.js';
@@ -83,7 +83,7 @@ export async function copy(
       }
     },
     signal,
-    { discarded, onDrop, aroundDeletion: (deletion) => fetchingWal(options, from, deletion()) },
+    { discarded, onDrop },
   );
 }
 
@@ -191,7 +191,9 @@ async function runBackup(
 ): Promise<void> {
   const source = conninfoTo(forTransfer(options), from, LOGIN);
   const args = ['-D', target.folder, ...placeArguments(target), '-d', source, '--no-password'];
-  const how = ['-X', 'stream', '-c', 'fast', '--progress'];
+  const { folder, wal = folder, tablespaces } = target;
+  const syncsAtOnce = await canSyncAtOnce([folder, wal, ...tablespaces.map(({ place }) => place)]);
+  const how = ['-X', 'stream', '-c', 'fast', '--progress', ...(syncsAtOnce ? ['--no-sync'] : [])];
   const refusal = new AbortController();
   const saving = new BackgroundJob();
   let checking: Promise<void> | undefined;
@@ -201,7 +203,7 @@ async function runBackup(
     const progress = parseProgress(text);
     if (progress === undefined) return;
     last = progress;
-    onProgress(progress);
+    onProgress(phaseOf(progress, /, (\d+)\/\1 tablespace/.test(text)));
     // After an error, the next report tries again.
     saving.start((on) => saveSlot(options, from, target, on).catch(() => undefined));
     checking ??= checkRoom(target, progress).catch((error: unknown) => refusal.abort(error));
@@ -212,7 +214,10 @@ async function runBackup(
     (on) => runOnData(options, 'pg_basebackup', [...args, ...how], { signal: on, timeout, onError }),
     // `makeRoom` may still be at work.
   ).finally(() => Promise.all([checking, saving.end()]));
-  if (result.status === 0) return;
+  if (result.status === 0) {
+    if (syncsAtOnce) await syncAtOnce(folder, signal);
+    return;
+  }
   const reason = reasonIn(result);
   // A disk with little room is full before the first report. The primary's own errors have two blanks after their severity.
   if (reason.includes('No space left on device') && !reason.includes(':  ') && !(await target.makeRoom()))
@@ -248,6 +253,11 @@ export function copyGauge(last: () => CopyProgress | undefined, effort: Gauge): 
     // The stream of WAL would hide a hang, so the effort counts only for the rest of the WAL and the final sync.
     return progress.copied < progress.total ? progress.copied : effort(signal);
   };
+}
+
+/** `copied` reaches `total` exactly when the transfer has ended, and the sync begins. The estimate alone can be off. */
+export function phaseOf({ copied, total }: CopyProgress, hasEnded: boolean): CopyProgress {
+  return { copied, total: hasEnded ? copied : Math.max(total, copied + 1) };
 }
 
 /** Reads the last progress report in this text, such as ` 2048/40960 kB (5%), 0/1 tablespace`. */

@@ -4,6 +4,7 @@ import { moveTree, removeTree } from '../../../util/files/folders.js';
 import { exchangeData } from '../disk/exchange.js';
 import { knownLayout, MAIN } from '../disk/known-layout.js';
 import { exists, isEmpty, namesIn, outerFoldersOf, resolved, type OuterFolders } from '../disk/layout.js';
+import { shelterLogs } from '../disk/own-logs.js';
 import { dropOtherPlaces, dropRetired, relink } from '../disk/places.js';
 import { sideFolder } from '../disk/side-folders.js';
 import { makeFolder } from '../files.js';
@@ -79,6 +80,7 @@ export async function dropOrphanedParts(options: ServerOptions, _permit: EarlyPe
 
 async function setAside(options: ServerOptions, { reason }: EarlyPermit, onDrop?: OnDrop): Promise<string> {
   const aside = await sideFolder(options, 'old');
+  await shelterLogs(options, 'exchange');
   await exchangeData(options, { aside });
   if (await exists(aside)) onDrop?.(reason);
   return aside;

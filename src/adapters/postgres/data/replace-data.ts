@@ -5,7 +5,8 @@ import { shellWord } from '../../../util/text/shell-word.js';
 import { exchangeData, finishExchange } from '../disk/exchange.js';
 import { isEmpty, canBuildBeside, exists, resolved } from '../disk/layout.js';
 import { closedFolders, requireMovable } from '../disk/limits.js';
-import { dropData, dropRetired } from '../disk/places.js';
+import { returnLogs, shelterLogs } from '../disk/own-logs.js';
+import { dropData, dropInBackground, dropRetired } from '../disk/places.js';
 import { sideFolder } from '../disk/side-folders.js';
 import { makeFolder } from '../files.js';
 import type { ServerOptions } from '../options.js';
@@ -33,13 +34,11 @@ export interface DataReplacement {
   /** `fill` goes on with the files of an interrupted delta restore. Otherwise they are deleted. */
   readonly resumes?: boolean;
   readonly onDrop?: OnDrop | undefined;
-  /** Runs the deletion of the old data, which can take minutes. The new data is in place by then. */
-  readonly aroundDeletion?: (deletion: () => Promise<void>) => Promise<void>;
 }
 
 /**
  * Lets `fill` create new data in a side folder, and then puts it into the data directory. Old data that is still usable
- * stays until the new data is complete.
+ * stays until the new data is complete. It is then deleted in the background: see `untilDropped`.
  * @throws PgcmError `refused` if an administrator has to change something first
  */
 export async function replaceData(
@@ -47,7 +46,7 @@ export async function replaceData(
   permit: ReplacePermit | CreatePermit,
   fill: Fill,
   signal: AbortSignal,
-  { discarded, resumes = false, onDrop, aroundDeletion = (deletion) => deletion() }: DataReplacement = {},
+  { discarded, resumes = false, onDrop }: DataReplacement = {},
 ): Promise<void> {
   await endOrphans(options, signal);
   await requireVolume(options);
@@ -58,7 +57,7 @@ export async function replaceData(
   const isNew = permit.act === 'create-data';
   await requireUsable(options, isNew);
   if (!resumes && (await unfinishedWork(options)) === 'delta') await markUnfinished(options, 'copy');
-  await removeLeftData(options);
+  await removeSideData(options);
   if (discarded !== undefined) await dropOrphanedParts(options, discarded);
   const [next, aside] = [await sideFolder(options, 'new'), await sideFolder(options, 'old')];
   await makeFolder(next);
@@ -73,20 +72,33 @@ export async function replaceData(
     await fill(next, makeRoom);
   } catch (error) {
     await finishExchange(options);
-    await removeLeftData(options);
+    await removeSideData(options);
     throw error;
   }
-  if (isNew) await markUnfinished(options, 'create');
+  await (isNew ? markUnfinished(options, 'create') : shelterLogs(options, 'exchange'));
   await exchangeData(options, { aside, next });
-  await aroundDeletion(() => removeLeftData(options));
+  await returnLogs(options);
+  await (isNew ? removeSideData(options) : removeLeftData(options));
 }
 
-/** Removes the side folders of `replaceData`, except that of a delta restore. They can be as large as the data. */
+/**
+ * Removes the side folders of `replaceData`, except that of a delta restore. They can be as large as the data. The
+ * member does not wait for the end of its old data.
+ */
 export async function removeLeftData(options: ServerOptions): Promise<void> {
+  await removeNewData(options);
+  dropInBackground(options, await sideFolder(options, 'old'));
+}
+
+async function removeSideData(options: ServerOptions): Promise<void> {
+  await removeNewData(options);
+  await dropRetired(options, await sideFolder(options, 'old'));
+}
+
+async function removeNewData(options: ServerOptions): Promise<void> {
   const next = await sideFolder(options, 'new');
   if (await exists(next)) await killProcesses(next, KILL_LIMIT, new AbortController().signal);
   if (!(await hasDelta(options))) await dropData(options, next);
-  await dropRetired(options, await sideFolder(options, 'old'));
 }
 
 async function requireUsable(options: ServerOptions, isNew: boolean): Promise<void> {

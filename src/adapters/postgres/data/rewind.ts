@@ -1,14 +1,21 @@
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { hasCode, PgcmError } from '../../../domain/errors.js';
-import type { Upstream } from '../../../domain/server.js';
+import type { CopyProgress, Upstream } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { until } from '../../../util/time/until.js';
 import { isInArchive } from '../archive/archive.js';
 import { checkSameCluster, compareEnd, endOf } from './compare.js';
 import { conninfoTo } from '../settings/conninfo.js';
 import { readControlFile, type DataControlFile } from './control-file.js';
+import { returnLogs, shelterLogs } from '../disk/own-logs.js';
+import { untilDropped } from '../disk/places.js';
+import { parseProgress, phaseOf } from './copy.js';
 import { whyNoRewind } from '../disk/rewind-guard.js';
+import { canSyncAtOnce, disksOf, syncAtOnce } from '../disk/sync.js';
+import { removeFile } from '../../../util/files/folders.js';
+import { beginOf, SEGMENT_NAME, timelineOf } from '../wal/wal-segment.js';
+import { startSync } from '../process/start-sync.js';
 import { removeDurably } from '../files.js';
 import { forgetSourceStatus, saveLeftWal } from '../archive/left-wal.js';
 import type { ServerOptions } from '../options.js';
@@ -34,6 +41,9 @@ import { removeStalePidFile } from '../process/pid-file.js';
  */
 const CHECKPOINT_LIMIT: Milliseconds = 30_000;
 
+/** After a switch, an idle primary's position is this far into a WAL file that need not exist yet. */
+const SEGMENT_HEADER = 40n;
+
 /**
  * Runs pg_rewind, which undoes all local changes that the primary (`from`) never received. PostgreSQL must be stopped.
  *
@@ -49,24 +59,34 @@ export async function rewind(
   from: Upstream,
   signal: AbortSignal,
   _permit: ReplacePermit,
+  onProgress: (progress: CopyProgress) => void = () => undefined,
 ): Promise<void> {
   await endOrphans(options, signal);
   await saveLeftWal(options, signal);
   const primary = await untilCheckpoint(options, from, signal);
   const control = await ensureCleanShutdown(options, primary, from, signal);
   await saveConfiguration(options);
+  await untilDropped(options);
   const obstacle = await whyNoRewind(options, from, signal);
   if (obstacle !== undefined) {
     await markUnfinished(options, 'refused rewind');
     throw new PgcmError('refused', `pgcm does not run pg_rewind on ${options.member}, because ${obstacle}`);
   }
+  const syncsAtOnce = await canSyncAtOnce(await disksOf(options.dataDirectory));
+  await shelterLogs(options, 'rewind');
   await markUnfinished(options, 'rewind');
-  const output = await runRewind(options, from, signal);
+  const output = await runRewind(options, from, syncsAtOnce, onProgress, signal).finally(() =>
+    returnLogs(options),
+  );
   const isChanged = await checkResult(forLongWork(options), from, primary, control, output, signal);
+  if (isChanged) await dropUnusedWal(forLongWork(options), signal);
   await restoreConfiguration(options, options.dataDirectory);
   await makeStandby(options, from);
   await forgetSourceStatus(forLongWork(options), signal);
-  if (isChanged) await checkWal(forLongWork(forTransfer(options)), from, primary, signal);
+  if (isChanged) {
+    await checkWal(forLongWork(forTransfer(options)), from, primary, signal);
+    if (syncsAtOnce) await syncAtOnce(options.dataDirectory, signal);
+  }
   await markFinished(options);
 }
 
@@ -114,8 +134,8 @@ async function ensureCleanShutdown(
   }
   // The checkpoint after the recovery must not remove the older WAL, because pg_rewind needs it.
   const all = ['synchronous_standby_names=', 'wal_keep_size=1TB', ...configFile(options)];
-  const buffers = assignments(await affordableBuffers(options, signal));
-  const settings = [...all, ...buffers].flatMap((one) => ['-c', one]);
+  const own = assignments({ ...(await affordableBuffers(options, signal)), ...(await startSync(options)) });
+  const settings = [...all, ...own].flatMap((one) => ['-c', one]);
   const args = ['--single', '-D', options.dataDirectory, ...settings, 'template1'];
   const result = await runOnData(options, 'postgres', args, { signal, timeout: WHILE_ADVANCING });
   const recovered = await readControl(options, signal);
@@ -135,15 +155,25 @@ function isClean({ state, timeline, recovered }: DataControlFile): boolean {
   return state === 'shut down' || (state === 'shut down in recovery' && recovered.timeline <= timeline);
 }
 
-/** @returns the output of pg_rewind */
-async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<string> {
+/**
+ * @param syncsAtOnce leaves the sync to the caller
+ * @returns the output of pg_rewind
+ */
+async function runRewind(
+  options: ServerOptions,
+  from: Upstream,
+  syncsAtOnce: boolean,
+  onProgress: (progress: CopyProgress) => void,
+  signal: AbortSignal,
+): Promise<string> {
   const login = { dbname: 'postgres', application_name: 'pgcm rewind' };
   const source = conninfoTo(forTransfer(options), from, login);
   const args = [
     ...['--target-pgdata', options.dataDirectory, '--source-server', source],
-    ...['--progress', '--no-ensure-shutdown'],
+    ...['--progress', '--no-ensure-shutdown', ...(syncsAtOnce ? ['--no-sync'] : [])],
   ];
   let said = '';
+  let last: CopyProgress | undefined;
   const hasChanged = (): boolean => said.includes('need to copy');
   // pg_rewind is idle while the primary lists its files.
   const gaugeFrom =
@@ -151,7 +181,11 @@ async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSi
     (on) =>
       said.endsWith('reading source file list\n') ? monotonic() : effort(on);
   try {
-    const onError = (text: string): void => void (said += text);
+    const onError = (text: string): void => {
+      said += text;
+      last = parseProgress(text) ?? last;
+      if (last !== undefined) onProgress(phaseOf(last, said.includes('creating backup label')));
+    };
     const result = await runOnData(options, 'pg_rewind', args, {
       signal,
       timeout: { advancing: {}, gaugeFrom },
@@ -207,6 +241,22 @@ async function checkResult(
 }
 
 /**
+ * pg_rewind also copies the files that the primary keeps ready for future WAL, often most of pg_wal. If they go before
+ * the first sync, they need not be written. pg_rewind reads the primary's position last, so no WAL lies beyond it.
+ */
+async function dropUnusedWal(options: ServerOptions, signal: AbortSignal): Promise<void> {
+  const { recovered, segmentSize } = await readControl(options, signal);
+  const folder = join(options.dataDirectory, 'pg_wal');
+  for (const name of await readdir(folder))
+    if (
+      SEGMENT_NAME.test(name) &&
+      timelineOf(name) === recovered.timeline &&
+      beginOf(name, segmentSize) > recovered.position
+    )
+      await removeFile(join(folder, name));
+}
+
+/**
  * After pg_rewind, PostgreSQL replays all WAL since the last checkpoint that this member and the primary share. If a
  * WAL file is missing, PostgreSQL waits for that file forever. So this function checks that the primary or the archive
  * can supply the files that this member lacks. Only the oldest of these files needs checking, because the primary
@@ -226,7 +276,7 @@ async function checkWal(
   for (const name of await needed.substitutes()) await removeDurably(join(dataDirectory, 'pg_wal', name));
   const own = new Set(await readdir(join(dataDirectory, 'pg_wal')));
   const size = BigInt(segmentSize);
-  for (let at = begin - (begin % size); at < recovered.position; at += size) {
+  for (let at = begin - (begin % size); at + SEGMENT_HEADER < recovered.position; at += size) {
     const file = needed.nameAt(at);
     if (own.has(file)) continue;
     const [found] = await readWalParts(options, from, [{ file, offset: 0, length: 1 }], signal);

@@ -21,7 +21,7 @@ import {
 } from './layout.js';
 import { knownLayout, MAIN, oweLayout } from './known-layout.js';
 import { requireMovable } from './limits.js';
-import { dropData, isFolder, relink, retire } from './places.js';
+import { dropData, isFolder, relink, retire, untilDropped } from './places.js';
 import { statePath } from '../../../util/files/state-paths.js';
 import { asJson, readState } from '../../../util/files/state-reader.js';
 import { requireVolume } from './volume.js';
@@ -49,6 +49,7 @@ export async function exchangeData(
   options: ServerOptions,
   plan: Plan & { readonly aside: string },
 ): Promise<void> {
+  await untilDropped(options);
   await finishExchange(options);
   const data = await resolved(options.dataDirectory);
   await (plan.next === undefined ? requireMovable(options) : requireExchangeable(options, plan.next));

@@ -2,7 +2,7 @@ import { cp, lstat, mkdir, readFile, readlink, stat, symlink } from 'node:fs/pro
 import { basename, dirname, join } from 'node:path';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import { execOk, WHILE_ADVANCING } from '../../../util/exec.js';
-import { isWithin, moveTree, removeFile, removeTree } from '../../../util/files/folders.js';
+import { isWithin, moveTree, removeFile, removeGently, removeTree } from '../../../util/files/folders.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { makeFolder, syncFolder } from '../files.js';
 import type { ServerOptions } from '../options.js';
@@ -142,7 +142,11 @@ export async function retire(options: Owner, data: string, inUse: readonly strin
  * Deletes a side folder, and those of its places that no other data has taken over.
  * @throws PgcmError `refused` if a mount is in the way
  */
-export async function dropData(options: Owner, data: string): Promise<void> {
+export function dropData(options: Owner, data: string): Promise<void> {
+  return dropWith(removeTree, options, data);
+}
+
+async function dropWith(remove: typeof removeTree, options: Owner, data: string): Promise<void> {
   const notes = notesOf(options, data);
   if (!(await exists(data)) && !(await exists(notes))) return;
   // Half exchanged data may be in any side folder, and does not show which places it uses.
@@ -155,7 +159,8 @@ export async function dropData(options: Owner, data: string): Promise<void> {
   // Without its control file, nothing takes half deleted data for complete.
   if ((await resolved(join(data, 'global'))) === join(data, 'global') && !precious.includes(data))
     await removeFile(join(data, 'global', 'pg_control'));
-  for (const folder of [...(await placesIn(notes)), data]) await dropFolder(options, folder, precious);
+  for (const folder of [...(await placesIn(notes)), data])
+    await dropFolder(options, folder, precious, remove);
   await removeTree(notes);
   await ifExists(syncFolder(ledger(options)));
 }
@@ -171,9 +176,14 @@ export async function dropOtherPlaces(options: Owner, data: string, kept: readon
   }
 }
 
-async function dropFolder({ member }: Owner, folder: string, precious: readonly string[]): Promise<void> {
+async function dropFolder(
+  { member }: Owner,
+  folder: string,
+  precious: readonly string[],
+  remove = removeTree,
+): Promise<void> {
   if (precious.some((one) => isWithin(one, folder))) return;
-  const [mount] = await removeTree(folder);
+  const [mount] = await remove(folder);
   if (mount !== undefined)
     throw new PgcmError(
       'refused',
@@ -185,7 +195,31 @@ async function dropFolder({ member }: Owner, folder: string, precious: readonly 
 
 /** Like `dropData`, for data that was the member's own. If an earlier release has set it aside, it has no places yet. */
 export async function dropRetired(options: Owner, data: string): Promise<void> {
+  await untilDropped(options);
+  await retireAndDrop(options, data, removeTree);
+}
+
+async function retireAndDrop(options: Owner, data: string, remove: typeof removeTree): Promise<void> {
   if ((await ifExists(lstat(data)))?.isDirectory() === true)
     await retire(options, data, await preciousFolders(options, data));
-  await dropData(options, data);
+  await dropWith(remove, options, data);
+}
+
+/** The running deletion in the background, by data directory. */
+const deletions = new Map<string, Promise<void>>();
+
+/** Like `dropRetired`, but returns at once, because a deletion can take minutes. Does nothing while one runs. */
+export function dropInBackground(options: Owner, data: string): void {
+  const key = options.dataDirectory;
+  if (deletions.has(key)) return;
+  const deletion = retireAndDrop(options, data, removeGently)
+    // The next start tries again, and the next replacement of the data reports the error.
+    .catch(() => undefined)
+    .finally(() => deletions.delete(key));
+  deletions.set(key, deletion);
+}
+
+/** Call this before work that uses the side folder of the old data, or that must not find it. */
+export async function untilDropped({ dataDirectory }: Owner): Promise<void> {
+  await deletions.get(dataDirectory);
 }

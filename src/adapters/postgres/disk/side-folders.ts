@@ -14,6 +14,7 @@ type Place = Pick<ServerOptions, 'dataDirectory'>;
 export type SideName =
   | 'new'
   | 'old'
+  | 'logs'
   | 'restore'
   | 'follow'
   | 'verify'

@@ -5,6 +5,7 @@ import { exec } from '../../../util/exec.js';
 import { LIMIT_NAMES, type DataControlFile } from '../data/control-file.js';
 import type { ServerOptions } from '../options.js';
 import { programOf } from './programs.js';
+import { startSync } from './start-sync.js';
 import { readSettings, type Settings } from '../settings/settings.js';
 import { hasLogicalSlots, isCopying } from '../slots/slot-settings.js';
 import { memoryWithHugePages, usableMemory } from '../../../util/memory.js';
@@ -46,6 +47,7 @@ export async function startSettings(
     ...Object.fromEntries(RECOVERY_TARGETS.map((name) => [name, ''])),
     ...Object.fromEntries(raised.map((name) => [name, String(control?.limits[name])])),
     ...buffers,
+    ...(control?.state.startsWith('shut down') === false && (await startSync(options))),
     ...(level === 'minimal' ? { wal_level: 'replica' } : {}),
     // PostgreSQL would refuse to start, and a copy outlasts its slot on the primary for some seconds.
     ...(level !== 'logical' && (await hasCopies(options)) ? { wal_level: 'logical' } : {}),

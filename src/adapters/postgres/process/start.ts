@@ -10,6 +10,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { until } from '../../../util/time/until.js';
 import { forgetAcknowledgements } from '../archive/backup-archive.js';
 import { readControlFile, type DataControlFile } from '../data/control-file.js';
+import { returnLogs } from '../disk/own-logs.js';
 import { trimCutFork } from '../wal/cut-fork.js';
 import { removeUnfitHistories } from '../wal/histories.js';
 import { prepareArchive } from '../archive/left-wal.js';
@@ -97,6 +98,7 @@ async function prepare(
   // pg_rewind could still change the data.
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
   await checkFolder(options);
+  await returnLogs(options);
   await dropTornLines(dataDirectory);
   const how = await launchOf(options, log, signal);
   await forgetAcknowledgements(options);

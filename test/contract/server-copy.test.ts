@@ -48,7 +48,9 @@ describe('copying the data of the primary', () => {
   afterEach(() => member.remove());
 
   const copyData = (signal = never, onProgress: (progress: CopyProgress) => void = () => undefined) =>
-    copy(member.options, primary.upstream, onProgress, signal, mayReplace);
+    copy(member.options, primary.upstream, onProgress, signal, mayReplace).then(() =>
+      untilDropped(member.options),
+    );
 
   /** Returns the member's options, with pg_basebackup replaced by the given shell script. */
   const withBackupProgram = (script: string): Member['options'] => {
@@ -211,7 +213,6 @@ describe('copying the data of the primary', () => {
     await markUnfinished(member.options, 'copy');
     await copyData();
     assert.equal(await unfinishedWork(member.options), undefined);
-    await untilDropped(member.options);
     assert.ok(!existsSync(`${dataDirectory}.pgcm-old`));
     await member.start();
     await member.catchesUpWith(primary);

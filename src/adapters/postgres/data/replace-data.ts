@@ -6,7 +6,7 @@ import { exchangeData, finishExchange } from '../disk/exchange.js';
 import { isEmpty, canBuildBeside, exists, resolved } from '../disk/layout.js';
 import { closedFolders, requireMovable } from '../disk/limits.js';
 import { returnLogs, shelterLogs } from '../disk/own-logs.js';
-import { dropData, dropInBackground, dropRetired } from '../disk/places.js';
+import { dropData, dropInBackground, dropRetired, isDropping, untilDropped } from '../disk/places.js';
 import { sideFolder } from '../disk/side-folders.js';
 import { makeFolder } from '../files.js';
 import type { ServerOptions } from '../options.js';
@@ -49,6 +49,7 @@ export async function replaceData(
   { discarded, resumes = false, onDrop }: DataReplacement = {},
 ): Promise<void> {
   await endOrphans(options, signal);
+  await untilDropped(options);
   await requireVolume(options);
   // On Debian, /var/lib/postgresql/VERSION does not exist until a database cluster is created. So try to create the
   // parent folder. A failure is ignored here, because `requireUsable` reports it later, with advice.
@@ -57,7 +58,7 @@ export async function replaceData(
   const isNew = permit.act === 'create-data';
   await requireUsable(options, isNew);
   if (!resumes && (await unfinishedWork(options)) === 'delta') await markUnfinished(options, 'copy');
-  await removeSideData(options);
+  await removeLeftData(options);
   if (discarded !== undefined) await dropOrphanedParts(options, discarded);
   const [next, aside] = [await sideFolder(options, 'new'), await sideFolder(options, 'old')];
   await makeFolder(next);
@@ -72,33 +73,25 @@ export async function replaceData(
     await fill(next, makeRoom);
   } catch (error) {
     await finishExchange(options);
-    await removeSideData(options);
+    await removeLeftData(options);
     throw error;
   }
   await (isNew ? markUnfinished(options, 'create') : shelterLogs(options, 'exchange'));
   await exchangeData(options, { aside, next });
   await returnLogs(options);
-  await (isNew ? removeSideData(options) : removeLeftData(options));
+  if (isNew) await removeLeftData(options);
+  else dropInBackground(options, aside);
 }
 
 /**
- * Removes the side folders of `replaceData`, except that of a delta restore. They can be as large as the data. The
- * member does not wait for the end of its old data.
+ * Removes the side folders of `replaceData`, except that of a delta restore. They can be as large as the data. Does not
+ * wait for a deletion in the background.
  */
 export async function removeLeftData(options: ServerOptions): Promise<void> {
-  await removeNewData(options);
-  dropInBackground(options, await sideFolder(options, 'old'));
-}
-
-async function removeSideData(options: ServerOptions): Promise<void> {
-  await removeNewData(options);
-  await dropRetired(options, await sideFolder(options, 'old'));
-}
-
-async function removeNewData(options: ServerOptions): Promise<void> {
   const next = await sideFolder(options, 'new');
   if (await exists(next)) await killProcesses(next, KILL_LIMIT, new AbortController().signal);
   if (!(await hasDelta(options))) await dropData(options, next);
+  if (!isDropping(options)) await dropRetired(options, await sideFolder(options, 'old'));
 }
 
 async function requireUsable(options: ServerOptions, isNew: boolean): Promise<void> {

@@ -208,16 +208,17 @@ async function retireAndDrop(options: Owner, data: string, remove: typeof remove
 /** The running deletion in the background, by data directory. */
 const deletions = new Map<string, Promise<void>>();
 
-/** Like `dropRetired`, but returns at once, because a deletion can take minutes. Does nothing while one runs. */
+/** Like `dropRetired`, but returns at once, because a deletion can take minutes. Only one may run. */
 export function dropInBackground(options: Owner, data: string): void {
   const key = options.dataDirectory;
-  if (deletions.has(key)) return;
   const deletion = retireAndDrop(options, data, removeGently)
-    // The next start tries again, and the next replacement of the data reports the error.
+    // The next start tries again, and reports the error.
     .catch(() => undefined)
     .finally(() => deletions.delete(key));
   deletions.set(key, deletion);
 }
+
+export const isDropping = ({ dataDirectory }: Owner): boolean => deletions.has(dataDirectory);
 
 /** Call this before work that uses the side folder of the old data, or that must not find it. */
 export async function untilDropped({ dataDirectory }: Owner): Promise<void> {

@@ -1,3 +1,7 @@
+/**
+ * Cuts the power before each sync of a rewind and of a copy. The root folder in which `npm test` runs contract tests has
+ * no loop devices and no FUSE. So run this as root, with PostgreSQL installed: node dist/test/contract/repair-power-cuts.js
+ */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -19,8 +23,6 @@ import { RootShell } from './root-shell.js';
 import type { Member } from './server-member.js';
 import { diverge, Members, startAsStandbyOf } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
-
-export const needsMachineAlone = 'another test counts the loop devices';
 
 const root = new RootShell();
 becomeServerUser();

@@ -22,6 +22,7 @@ import { markUnfinished, unfinishedWork } from '../../src/adapters/postgres/data
 import { eventually } from '../support/eventually.js';
 import { BINARIES } from './binaries.js';
 import { Member } from './server-member.js';
+import { untilDropped } from '../../src/adapters/postgres/disk/places.js';
 import { becomeServerUser } from './server-process.js';
 import { mayReplace } from '../support/permits.js';
 import { FailedCopy } from '../../src/domain/replication/failed-copy.js';
@@ -47,7 +48,9 @@ describe('copying the data of the primary', () => {
   afterEach(() => member.remove());
 
   const copyData = (signal = never, onProgress: (progress: CopyProgress) => void = () => undefined) =>
-    copy(member.options, primary.upstream, onProgress, signal, mayReplace);
+    copy(member.options, primary.upstream, onProgress, signal, mayReplace).then(() =>
+      untilDropped(member.options),
+    );
 
   /** Returns the member's options, with pg_basebackup replaced by the given shell script. */
   const withBackupProgram = (script: string): Member['options'] => {

@@ -5,7 +5,8 @@ import { shellWord } from '../../../util/text/shell-word.js';
 import { exchangeData, finishExchange } from '../disk/exchange.js';
 import { isEmpty, canBuildBeside, exists, resolved } from '../disk/layout.js';
 import { closedFolders, requireMovable } from '../disk/limits.js';
-import { dropData, dropRetired } from '../disk/places.js';
+import { returnLogs, shelterLogs } from '../disk/own-logs.js';
+import { dropData, dropInBackground, dropRetired, isDropping, untilDropped } from '../disk/places.js';
 import { sideFolder } from '../disk/side-folders.js';
 import { makeFolder } from '../files.js';
 import type { ServerOptions } from '../options.js';
@@ -33,13 +34,11 @@ export interface DataReplacement {
   /** `fill` goes on with the files of an interrupted delta restore. Otherwise they are deleted. */
   readonly resumes?: boolean;
   readonly onDrop?: OnDrop | undefined;
-  /** Runs the deletion of the old data, which can take minutes. The new data is in place by then. */
-  readonly aroundDeletion?: (deletion: () => Promise<void>) => Promise<void>;
 }
 
 /**
  * Lets `fill` create new data in a side folder, and then puts it into the data directory. Old data that is still usable
- * stays until the new data is complete.
+ * stays until the new data is complete. It is then deleted in the background: see `untilDropped`.
  * @throws PgcmError `refused` if an administrator has to change something first
  */
 export async function replaceData(
@@ -47,9 +46,10 @@ export async function replaceData(
   permit: ReplacePermit | CreatePermit,
   fill: Fill,
   signal: AbortSignal,
-  { discarded, resumes = false, onDrop, aroundDeletion = (deletion) => deletion() }: DataReplacement = {},
+  { discarded, resumes = false, onDrop }: DataReplacement = {},
 ): Promise<void> {
   await endOrphans(options, signal);
+  await untilDropped(options);
   await requireVolume(options);
   // On Debian, /var/lib/postgresql/VERSION does not exist until a database cluster is created. So try to create the
   // parent folder. A failure is ignored here, because `requireUsable` reports it later, with advice.
@@ -76,17 +76,22 @@ export async function replaceData(
     await removeLeftData(options);
     throw error;
   }
-  if (isNew) await markUnfinished(options, 'create');
+  await (isNew ? markUnfinished(options, 'create') : shelterLogs(options, 'exchange'));
   await exchangeData(options, { aside, next });
-  await aroundDeletion(() => removeLeftData(options));
+  await returnLogs(options);
+  if (isNew) await removeLeftData(options);
+  else dropInBackground(options, aside);
 }
 
-/** Removes the side folders of `replaceData`, except that of a delta restore. They can be as large as the data. */
+/**
+ * Removes the side folders of `replaceData`, except that of a delta restore. They can be as large as the data. Does not
+ * wait for a deletion in the background.
+ */
 export async function removeLeftData(options: ServerOptions): Promise<void> {
   const next = await sideFolder(options, 'new');
   if (await exists(next)) await killProcesses(next, KILL_LIMIT, new AbortController().signal);
   if (!(await hasDelta(options))) await dropData(options, next);
-  await dropRetired(options, await sideFolder(options, 'old'));
+  if (!isDropping(options)) await dropRetired(options, await sideFolder(options, 'old'));
 }
 
 async function requireUsable(options: ServerOptions, isNew: boolean): Promise<void> {

@@ -7,6 +7,11 @@ import type { RootShell } from './root-shell.js';
 
 const SCRIPT = fileURLToPath(new URL('../../../playground/sh/disks.sh', import.meta.url));
 
+/** Each contract test has a /dev of its own, which lacks the devices of these disks. */
+const DEVICES = `[ -e /dev/fuse ] || mknod -m 600 /dev/fuse c 10 229
+  [ -e /dev/loop-control ] || mknod -m 600 /dev/loop-control c 10 237
+  for n in $(seq 0 63); do [ -e /dev/loop$n ] || mknod -m 600 /dev/loop$n b 7 $n; done`;
+
 /** The playground's disks that lose unsynced writes, for a member on loopback: one for its data, and one for its state. */
 export class MemberDisks {
   readonly places: Pick<ServerOptions, 'dataDirectory' | 'stateDirectory'>;
@@ -25,6 +30,7 @@ export class MemberDisks {
   }
 
   async make(): Promise<void> {
+    await this.#root.run(DEVICES);
     // The script needs a mount point.
     const script =
       'mkdir "$1"; mount -t tmpfs disks "$1"; install -d -o postgres "$1/root/postgresql" "$1/root/pgcm"';

@@ -1,7 +1,4 @@
-/**
- * Cuts the power before each sync of a rewind and of a copy. The root folder in which `npm test` runs contract tests has
- * no loop devices and no FUSE. So run this as root, with PostgreSQL installed: node dist/test/contract/repair-power-cuts.js
- */
+/** Cuts the power before each sync of a rewind and of a copy. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';

@@ -183,6 +183,12 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.equal(await member.ask('SHOW restart_after_crash'), 'off');
   });
 
+  it('a standby keeps a wal_receiver_timeout below the cap', async () => {
+    member.configure('wal_receiver_timeout = 2s');
+    await server.start(undefined, never);
+    await eventually(async () => (await member.ask('SHOW wal_receiver_timeout')) === '2s');
+  });
+
   it('pgcm limits wal_sender_timeout even if PostgreSQL starts slowly', async () => {
     member.configure('wal_sender_timeout = 60s');
     const continueStartup = delayStartup(member.options.dataDirectory);

@@ -12,8 +12,12 @@ const KEPT_OUT: readonly (readonly [names: RegExp, why: string])[] = [
     'pgcm sets it itself',
   ],
   [
-    /^(fsync|full_page_writes|wal_log_hints|hot_standby|restart_after_crash|wal_(sender|receiver)_timeout)$/,
+    /^(fsync|full_page_writes|wal_log_hints|hot_standby|restart_after_crash)$/,
     'pgcm needs its own value, so that a failover is safe',
+  ],
+  [
+    /^wal_sender_timeout$/,
+    "pgcm needs its own value, so that a failover is safe. A subscriber can have another: ALTER ROLE its_role SET wal_sender_timeout = '60s'",
   ],
   [
     /^(data_directory|(config|hba|ident|external_pid)_file|port|listen_addresses|unix_socket_.*|ssl|ssl_(cert|key)_file)$/,

@@ -3,7 +3,7 @@ import type { ImportServer } from './servers.js';
 import { OWN, type Flow, RECONNECT_LIMIT, COPY_AGAIN, literal } from './servers.js';
 import { until } from '../../util/time/until.js';
 import { dropPublications, publicationsOn } from './tables/publications.js';
-import { IMPORT_WAL_TIMEOUT } from '../../adapters/postgres/settings/keep-settings.js';
+import { IMPORT_WAL_TIMEOUT } from '../../adapters/postgres/settings/receiver-timeout.js';
 import { whileAdvancing, Stalled } from '../../util/time/advancing.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -74,7 +74,7 @@ export async function subscribe(flow: Flow, address: string): Promise<void> {
 
 /**
  * A source is silent for half of its wal_sender_timeout while it skips a large transaction, such as the refresh of a
- * materialized view. With the cluster's usual limit, the subscription would begin that transaction again and again.
+ * materialized view. With a shorter limit, the subscription would begin that transaction again and again.
  */
 export async function setPatience(cluster: ImportServer, isPatient: boolean): Promise<void> {
   const name = 'wal_receiver_timeout';

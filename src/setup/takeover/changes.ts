@@ -56,7 +56,10 @@ function settingChanges({ settings }: Existing): readonly string[] {
   const standbys = settings['synchronous_standby_names'] ?? '';
   return [
     ...enforced,
-    ...TIMEOUTS.map((name) => `limit ${name} to 5 s (now: ${Number(settings[name]) / 1_000} s)`),
+    ...TIMEOUTS.map(
+      (name) =>
+        `limit ${name} to 5 s${name === 'wal_receiver_timeout' ? ' on a standby' : ''} (now: ${Number(settings[name]) / 1_000} s)`,
+    ),
     `manage ${managed.join(', ')}`,
     ...(standbys === '' ? [] : [`commits stop waiting for your synchronous standbys (now: ${standbys})`]),
     'from its next start on, the data directory has a file standby.signal: only pgcm makes this server a primary',

@@ -1,4 +1,9 @@
 import { ENFORCED_SETTINGS, quoteSetting, type Settings } from '../../adapters/postgres/settings/settings.js';
+import {
+  chosenTimeout,
+  DISPLACED_TIMEOUT,
+  RECEIVER_TIMEOUT,
+} from '../../adapters/postgres/settings/receiver-timeout.js';
 import { ownCopySettings } from '../../adapters/postgres/slots/slot-settings.js';
 
 /** What `pgcm supervise` writes to postgresql.auto.conf, and how the last host takes it out again. */
@@ -30,14 +35,19 @@ export function withoutOwnSettings(text: string, now: Settings, before: Settings
   const own = [
     ...OVERRIDDEN.filter((name) => LIMITED[name]?.test(now[name] ?? '') ?? true),
     ...ownCopySettings(now),
+    DISPLACED_TIMEOUT,
   ];
+  const chosen: Partial<Settings> = {
+    ...before,
+    [RECEIVER_TIMEOUT]: chosenTimeout(now) ?? before[RECEIVER_TIMEOUT],
+  };
   const isOwn = (line: string): boolean => own.includes(/^\s*([\w.]+)/.exec(line)?.[1]?.toLowerCase() ?? '');
   const kept = text
     .split(/(?<=\n)/)
     .filter((line) => !isOwn(line))
     .join('');
   const back = own.flatMap((name) =>
-    before[name] === undefined ? [] : [`${name} = ${quoteSetting(before[name])}\n`],
+    chosen[name] === undefined ? [] : [`${name} = ${quoteSetting(chosen[name])}\n`],
   );
   return kept + (back.length > 0 && /[^\n]$/.test(kept) ? '\n' : '') + back.join('');
 }

@@ -104,7 +104,6 @@ max_slot_wal_keep_size = 16GB
 wal_keep_size = 512MB
 # With these settings, members notice within seconds that another member is gone.
 wal_sender_timeout = 5s
-wal_receiver_timeout = 5s
 wal_receiver_status_interval = 1s
 wal_retrieve_retry_interval = 500ms
 # With archive_mode on from the start, backups need no restart.

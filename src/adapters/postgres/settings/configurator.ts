@@ -19,6 +19,7 @@ import { LIMIT_NAMES } from '../data/control-file.js';
 import { brokenLines, describeLine } from './ignored-reloads.js';
 import type { ServerOptions } from '../options.js';
 import { findPostmaster, sendSignal } from '../process/processes.js';
+import { chosenTimeout, RECEIVER_TIMEOUT } from './receiver-timeout.js';
 import { quoteText, readSettings } from './settings.js';
 import {
   aroundRules,
@@ -54,7 +55,8 @@ export class PostgresConfigurator implements Configurator {
   }
 
   async overridden({ settings }: Configuration): Promise<readonly string[]> {
-    const altered = await readSettings(this.#options.dataDirectory);
+    const written = await readSettings(this.#options.dataDirectory);
+    const altered: Partial<Values> = { ...written, [RECEIVER_TIMEOUT]: chosenTimeout(written) };
     // pgcm writes max_slot_wal_keep_size with a plus sign, and withdraws that value as soon as there is another.
     return Object.keys(settings).filter(
       (name) =>

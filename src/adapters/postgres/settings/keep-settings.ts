@@ -3,12 +3,24 @@ import { join } from 'node:path';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
 import type { Duty } from '../../../domain/server.js';
-import { barrierAround } from '../../../domain/replication/synchronous-names.js';
+import { barrierAround, isBarrier } from '../../../domain/replication/synchronous-names.js';
+import { WITHOUT_LOG } from '../../../domain/routing/session-settings.js';
 import { textOf, type Session, type Row } from '../client/connection.js';
 import { replaceDurably } from '../files.js';
 import { brokenLines, unblockReloads } from './ignored-reloads.js';
 import type { ServerOptions } from '../options.js';
 import { grantMissing } from './privileges.js';
+import {
+  DISPLACED_TIMEOUT,
+  isBelow,
+  MAX_WAL_TIMEOUT,
+  RECEIVER_TIMEOUT,
+  WAL_TIMEOUT_CAP,
+  withCap,
+  withoutCap,
+  withoutInitialCap,
+} from './receiver-timeout.js';
+import { edit, mainFileOf } from './spec-files.js';
 import {
   DATABASE_FOR_SLOTS,
   ENFORCED_SETTINGS,
@@ -20,15 +32,8 @@ import {
 } from './settings.js';
 import { copySettings, isCopying, OWN_ON } from '../slots/slot-settings.js';
 
-/**
- * The highest value that pgcm allows for these settings, in milliseconds, so that PostgreSQL notices a frozen standby or
- * a frozen primary within seconds. The value 0 means "no timeout", so it also counts as too high.
- */
-const MAX_WAL_TIMEOUT = 5_000;
-const WAL_TIMEOUTS = ['wal_sender_timeout', 'wal_receiver_timeout'];
-
-/** On a primary, wal_receiver_timeout concerns only subscriptions. `pgcm import` sets this odd value there. */
-export const IMPORT_WAL_TIMEOUT = '120001';
+const SENDER_TIMEOUT = 'wal_sender_timeout';
+const WAL_TIMEOUTS = [SENDER_TIMEOUT, RECEIVER_TIMEOUT];
 
 const NAMES = 'synchronous_standby_names';
 
@@ -65,7 +70,11 @@ export async function keepSettings(
     const shown = value === OWN_ON ? 'on' : value;
     return written[name] !== value || (valueOf(name) !== shown && source !== 'command line');
   });
-  const wrong: Record<string, string> = { ...Object.fromEntries(differing), ...cappedTimeouts(inUse) };
+  const wrong: Record<string, string | undefined> = {
+    ...Object.fromEntries(differing),
+    ...(isTooHigh(inUse.get(SENDER_TIMEOUT)) ? { [SENDER_TIMEOUT]: WAL_TIMEOUT_CAP } : {}),
+    ...(duty.role === 'standby' && isTooHigh(inUse.get(RECEIVER_TIMEOUT)) ? withCap(written) : {}),
+  };
   // Only the replication manager may set a list of standbys. A barrier is always safe, and the manager replaces it.
   const isUnprotected = duty.role === 'primary' && written[NAMES] === undefined && valueOf(NAMES) !== '';
   if (isUnprotected && duty.hearsEtcd) wrong[NAMES] = barrierAround([]);
@@ -84,12 +93,43 @@ export async function keepSettings(
   const grants = await grantMissing(connection, options.standbyUser);
   if (grants.length > 0)
     warn(`pgcm has given its roles the privileges that they lacked: ${grants.join('; ')}`);
+  // While commits wait, an ALTER SYSTEM would delay the replication manager's own change.
+  if (!needsReload && !isBarrier(valueOf(NAMES)))
+    await liftCap(options, connection, written, inUse.get(RECEIVER_TIMEOUT));
 }
 
-/** Lowers wal_sender_timeout and wal_receiver_timeout if they are too high. */
+/** For a standby that has just started: lowers the timeouts that are too high, and yields to a lower one in a file. */
 export async function capWalTimeouts(connection: Session): Promise<void> {
-  const capped = cappedTimeouts(await settingsInUse(connection, WAL_TIMEOUTS));
-  if (Object.keys(capped).length > 0) await setWhileRunning(connection, capped);
+  const inUse = await settingsInUse(connection, WAL_TIMEOUTS);
+  const [configured] = await connection.query(
+    `${WITHOUT_LOG} SELECT setting FROM pg_file_settings
+     WHERE lower(name) = '${RECEIVER_TIMEOUT}' AND sourcefile !~ '/postgresql.auto.conf$'
+       AND current_setting('${DISPLACED_TIMEOUT}', true) IS NULL AND current_setting('${RECEIVER_TIMEOUT}') = '5s'
+     ORDER BY seqno DESC LIMIT 1`,
+  );
+  const changes = {
+    ...(isTooHigh(inUse.get(SENDER_TIMEOUT)) ? { [SENDER_TIMEOUT]: WAL_TIMEOUT_CAP } : {}),
+    ...(isBelow(MAX_WAL_TIMEOUT, textOf(configured?.['setting'])) ? { [RECEIVER_TIMEOUT]: undefined } : {}),
+  };
+  if (Object.keys(changes).length > 0) await setWhileRunning(connection, changes);
+}
+
+/** Gives a primary the wal_receiver_timeout that it would have without pgcm. */
+async function liftCap(
+  options: ServerOptions,
+  connection: Session,
+  written: Settings,
+  inUse: Row | undefined,
+): Promise<void> {
+  const changes = withoutCap(written);
+  const isCapped = Number(inUse?.['setting']) === MAX_WAL_TIMEOUT;
+  const isEdited = isCapped && (await edit(mainFileOf(options), withoutInitialCap));
+  // pgcm may have been interrupted between ALTER SYSTEM and the reload.
+  const isStale =
+    isCapped && !(RECEIVER_TIMEOUT in written) && textOf(inUse?.['sourcefile']).endsWith('.auto.conf');
+  const isDue = Object.keys(changes).length > 0 || isEdited || isStale;
+  // No commit waits for this, so it is no reason to disable a broken line.
+  if (isDue && (await brokenLines(connection)).length === 0) await setWhileRunning(connection, changes);
 }
 
 function neededSettings(options: ServerOptions, duty: Duty, written: Settings): Settings {
@@ -111,21 +151,16 @@ async function settingsInUse(
   names: readonly string[],
 ): Promise<ReadonlyMap<string, Row>> {
   const rows = await connection.query(
-    `SELECT name, setting, context, source, pg_is_in_recovery() AS recovery
+    `SELECT name, setting, context, source, sourcefile, pg_is_in_recovery() AS recovery
      FROM pg_settings WHERE name IN (${names.map(quoteText).join(', ')})`,
   );
   return new Map(rows.map((row) => [textOf(row['name']), row]));
 }
 
-function cappedTimeouts(inUse: ReadonlyMap<string, Row>): Settings {
-  const tooHigh = WAL_TIMEOUTS.filter((name) => {
-    const { setting, source, recovery } = inUse.get(name) ?? {};
-    if (name === 'wal_receiver_timeout' && recovery === false && setting === IMPORT_WAL_TIMEOUT) return false;
-    // ALTER SYSTEM cannot override the other sources, such as ALTER ROLE.
-    const isChangeable = source === 'default' || source === 'configuration file';
-    return isChangeable && (Number(setting) === 0 || Number(setting) > MAX_WAL_TIMEOUT);
-  });
-  return Object.fromEntries(tooHigh.map((name) => [name, `${MAX_WAL_TIMEOUT}ms`]));
+function isTooHigh({ setting, source }: Row = {}): boolean {
+  // ALTER SYSTEM cannot override the other sources, such as ALTER ROLE.
+  const isChangeable = source === 'default' || source === 'configuration file';
+  return isChangeable && (Number(setting) === 0 || Number(setting) > MAX_WAL_TIMEOUT);
 }
 
 /** With this file, PostgreSQL starts as a standby, whoever starts it. @returns whether the file was missing */

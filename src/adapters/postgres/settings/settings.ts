@@ -14,6 +14,7 @@ import { removeFile } from '../../../util/files/folders.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { LARGE_FILE, readUserBytes } from '../../../util/files/user-file.js';
 import { conninfoTo, ownSlot } from './conninfo.js';
+import { isBelow, MAX_WAL_TIMEOUT, RECEIVER_TIMEOUT, withCap } from './receiver-timeout.js';
 import { replaceDurably, SECTOR_BYTES } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import { copySettings, isCopying } from '../slots/slot-settings.js';
@@ -63,6 +64,8 @@ export async function makeStandby(
     ...followSettings(options, from),
     synchronous_standby_names: barrierAround([]),
     ...ENFORCED_SETTINGS,
+    // After the start, this would cost an ALTER SYSTEM, and a standby may stream long before it accepts one.
+    ...(isBelow(MAX_WAL_TIMEOUT, written[RECEIVER_TIMEOUT] ?? '') ? {} : withCap(written)),
     ...(isCopying(written) ? copySettings(written) : {}),
   });
   // `replaceDurably` also fsyncs the directory, so the files removed above do not come back after a power failure.
@@ -196,10 +199,16 @@ async function readAutoConf(data: string): Promise<EditableText> {
  */
 export const PAUSED_COMMAND = 'false # paused by pgcm during a promotion: ';
 
-/** Changes settings with ALTER SYSTEM, and requests a reload. Does not wait for the new values to take effect. */
-export async function setWhileRunning(connection: Session, settings: Settings): Promise<void> {
+/**
+ * Changes settings with ALTER SYSTEM, and requests a reload. Undefined removes a setting. Does not wait for the new
+ * values to take effect.
+ */
+export async function setWhileRunning(connection: Session, settings: Partial<Settings>): Promise<void> {
   for (const [name, value] of Object.entries(settings)) {
-    await connection.query(`ALTER SYSTEM SET ${name} = ${quoteText(value)}`);
+    // Before PostgreSQL 17, ALTER SYSTEM accepts a custom setting only if the session knows it.
+    if (name.includes('.')) await connection.query(`SET ${name} = ''`);
+    const change = value === undefined ? `RESET ${name}` : `SET ${name} = ${quoteText(value)}`;
+    await connection.query(`ALTER SYSTEM ${change}`);
   }
   await connection.query('SELECT pg_reload_conf()');
 }

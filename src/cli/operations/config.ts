@@ -15,6 +15,12 @@ import { localTime } from '../../util/text/times.js';
 import { tuned, type HostSize } from '../../domain/operations/sizing.js';
 import { describeSize } from '../../adapters/postgres/settings/host-size.js';
 import { unforcedOptionsOf } from '../switchover/switchover-flags.js';
+import {
+  keepingStatistics,
+  PRELOAD,
+  STATISTICS_LIBRARY,
+  TO_DO_WITHOUT,
+} from '../../domain/operations/query-statistics.js';
 import { withRestartFor } from '../../domain/operations/requests.js';
 
 interface Given extends Opened {
@@ -91,10 +97,13 @@ function set(given: Given): Promise<number> {
   const isWrong = pairs.length === 0 || pairs.some(([, value]) => value === undefined);
   if (isWrong)
     throw new PgcmError('usage', 'usage: pgcm config set NAME=VALUE..., without blanks around the =');
-  const spec = pairs.reduce(
-    (one, [name, value]) => withSetting(one, context.config.member, name, value),
-    given.spec,
-  );
+  const { member, json } = context.config;
+  const spec = pairs.reduce((one, [name, typed = '']) => {
+    const value = name.toLowerCase() === PRELOAD ? keepingStatistics(given.spec, member, typed) : typed;
+    const remark = `${STATISTICS_LIBRARY} stays in the list. To remove it, ${TO_DO_WITHOUT}.\n`;
+    if (value !== typed) (json ? context.stderr : context.stdout).write(remark);
+    return withSetting(one, member, name, value);
+  }, given.spec);
   // A value may contain a password, and the summary goes into the log.
   const names = pairs.map(([name]) => name);
   return store(given, spec, `set ${names.join(' ')}`, names);

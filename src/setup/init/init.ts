@@ -25,7 +25,12 @@ import { KEPT_SETTINGS } from '../takeover/certificate.js';
 import type { Examined } from '../takeover/obstacles.js';
 import type { InitOptions } from './init-options.js';
 import { requireVersions } from '../versions.js';
-import { describeFirstSettings, sizeOfService, storeFirstSettings } from '../programs/postgres-size.js';
+import {
+  describeFirstSettings,
+  hasStatistics,
+  sizeOfService,
+  storeFirstSettings,
+} from '../programs/postgres-size.js';
 import { endFollower, isFollower, takeoverCheck, whileStopped } from './follower.js';
 import { secretsFor } from './first-secrets.js';
 import { correctionSteps, isSettled } from './correction.js';
@@ -67,7 +72,13 @@ export async function initSteps(
   if (hasMember) await requireVolume({ dataDirectory, stateDirectory: places.state, member: host.name });
   const newPlace = existing === undefined && !hasMember ? secrets.place : undefined;
   if (newPlace !== undefined) tell?.(await describePlace(given, newPlace));
-  const sized = isNew ? { name: host.name, size: await sizeOfService(system, dataDirectory) } : undefined;
+  const sized = isNew
+    ? {
+        name: host.name,
+        size: await sizeOfService(system, dataDirectory),
+        hasStatistics: await hasStatistics(system, secrets.postgres),
+      }
+    : undefined;
   if (sized !== undefined) tell?.(describeFirstSettings(sized));
   const origin = follows ? "promote the follower's" : given.backup ? 'restore the' : 'create a';
   return [

@@ -25,7 +25,7 @@ import { sortDifference } from '../../domain/checks/sort-order.js';
 import { sortVersionsOf } from '../../adapters/postgres/data/collations.js';
 import { programOf } from '../programs/postmaster.js';
 import { requireVersions } from '../versions.js';
-import { fitSettings, sizeOfService } from '../programs/postgres-size.js';
+import { fitSettings, hasStatistics, sizeOfService } from '../programs/postgres-size.js';
 import { KEPT_SETTINGS } from '../takeover/certificate.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { SEGMENT_NAME } from '../../adapters/postgres/wal/wal-segment.js';
@@ -126,12 +126,13 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
         });
         // This can refuse the host, so it comes before etcd counts on its vote.
         if (given.takeOver === undefined) {
-          const size = await sizeOfService(system, joined().secrets.place.dataDirectory);
-          note(
-            await withEtcd(joined().endpoints, given, (etcd) =>
-              fitSettings(etcd, { name: host.name, size }, log, signal),
-            ),
-          );
+          const { place, postgres } = joined().secrets;
+          const sized = {
+            name: host.name,
+            size: await sizeOfService(system, place.dataDirectory),
+            hasStatistics: await hasStatistics(system, postgres),
+          };
+          note(await withEtcd(joined().endpoints, given, (etcd) => fitSettings(etcd, sized, log, signal)));
         }
         if (externalEtcd !== undefined) return;
         await stopDebiansEtcd(system);

@@ -9,6 +9,12 @@ import { PgcmError } from '../../domain/errors.js';
 import type { Log } from '../../domain/log.js';
 import { newOperation, running, type Operation } from '../../domain/operations/operation.js';
 import {
+  preloadsStatistics,
+  STATISTICS_LIBRARY,
+  STATISTICS_SETTINGS,
+  TO_DO_WITHOUT,
+} from '../../domain/operations/query-statistics.js';
+import {
   assignments,
   largestOf,
   loweredFor,
@@ -33,6 +39,8 @@ import { reading } from './etcd.js';
 export interface SizedHost {
   readonly name: string;
   readonly size: HostSize;
+  /** Whether pg_stat_statements is installed. Undefined if that is unknown. */
+  readonly hasStatistics?: boolean;
 }
 
 const OPERATION_LIMIT: Milliseconds = 180_000;
@@ -52,30 +60,36 @@ export async function sizeOfService(system: System, dataDirectory: string): Prom
   };
 }
 
-export function describeFirstSettings({ name, size }: SizedHost): string {
-  const lines = assignments(settingsFor(size)).map((line) => `  ${line}\n`);
+export function hasStatistics(system: System, version: string): Promise<boolean> {
+  return system.exists(`/usr/lib/postgresql/${version}/lib/${STATISTICS_LIBRARY}.so`);
+}
+
+function firstSettings(host: SizedHost): Values {
+  return { ...settingsFor(host.size), ...(host.hasStatistics === true ? STATISTICS_SETTINGS : {}) };
+}
+
+export function describeFirstSettings(host: SizedHost): string {
+  const { name, size } = host;
+  const lines = assignments(firstSettings(host)).map((line) => `  ${line}\n`);
   return `${name} has ${describeSize(size)}. PostgreSQL gets these settings:\n${lines.join('')}To change one, run: pgcm config set NAME=VALUE\n`;
 }
 
 /** Writes the spec directly, which is safe only before the cluster exists. */
-export async function storeFirstSettings(
-  etcd: Etcd,
-  { name, size }: SizedHost,
-  signal: AbortSignal,
-): Promise<void> {
-  const spec = { ...EMPTY_SPEC, revision: 1, settings: settingsFor(size) };
-  const version = { at: new Date().toISOString(), by: `root@${name}`, summary: 'init', spec };
+export async function storeFirstSettings(etcd: Etcd, host: SizedHost, signal: AbortSignal): Promise<void> {
+  const spec = { ...EMPTY_SPEC, revision: 1, settings: firstSettings(host) };
+  const version = { at: new Date().toISOString(), by: `root@${host.name}`, summary: 'init', spec };
   await new EtcdJournal(etcd).addVersion(version, signal);
   await new EtcdBackupStore(etcd).putFirstSpec(spec, signal);
 }
 
 /**
  * Gives a joining host values of its own if it is too small for those of the cluster.
+ * @throws PgcmError `refused` if its PostgreSQL would not start with them
  * @returns a line for the administrator, or '' if the host needs none
  */
 export async function fitSettings(
   etcd: Etcd,
-  { name, size }: SizedHost,
+  { name, size, hasStatistics: hasLibrary }: SizedHost,
   log: Log,
   signal: AbortSignal,
 ): Promise<string> {
@@ -85,7 +99,15 @@ export async function fitSettings(
   const fits = async (): Promise<boolean> => {
     const { spec = EMPTY_SPEC, reports, operations = [] } = await store.read(signal);
     const usual = largestOf(reports.flatMap((one) => one.size ?? []));
-    const lowered = loweredFor(configurationOf(spec, name).settings, size, usual);
+    const { settings } = configurationOf(spec, name);
+    // A list of its own would hide from this member every library that the cluster gets later.
+    if (hasLibrary === false && preloadsStatistics(settings))
+      throw new PgcmError(
+        'refused',
+        `the cluster preloads ${STATISTICS_LIBRARY}, which ${name} lacks, so its PostgreSQL would not start. ` +
+          `Install PostgreSQL's package again on ${name}. Or, on a database host, ${TO_DO_WITHOUT}. Then join again`,
+      );
+    const lowered = loweredFor(settings, size, usual);
     if (Object.keys(lowered).length === 0) return true;
     need = `${name} has only ${describeSize(size)}, so it needs settings of its own: ${assignments(lowered).join(' ')}`;
     const own = operations.find(({ id }) => id === asked?.id);

@@ -127,7 +127,15 @@ export async function waitForCopy(
 /** SQL to run before setting a password. It turns off statement logging for the session, and selects SCRAM hashes. */
 export const PROTECT_PASSWORDS = `
   SET log_statement = none; SET log_min_duration_statement = -1; SET log_min_error_statement = panic;
-  SET password_encryption = 'scram-sha-256';`;
+  SET pg_stat_statements.track = none; SET password_encryption = 'scram-sha-256';`;
+
+/** Each proxy asks the primary every second. Its role cannot turn the log off by itself. A write would still be logged. */
+export const QUIET_PROXY = `
+  ALTER ROLE pgcm_proxy SET log_statement = 'mod';
+  ALTER ROLE pgcm_proxy SET log_duration = off;
+  ALTER ROLE pgcm_proxy SET log_min_duration_statement = -1;
+  ALTER ROLE pgcm_proxy SET pgaudit.log = 'write, ddl, role';
+  ALTER ROLE pgcm_proxy SET pg_stat_statements.track = none;`;
 
 /**
  * Creates:
@@ -150,6 +158,7 @@ export async function createRoles(system: System, secrets: ClusterSecrets): Prom
   await run(`${PROTECT_PASSWORDS}
     ${create('pgcm_proxy', passwords.proxy)}
     ALTER ROLE pgcm_proxy PASSWORD '${passwords.proxy}';
+    ${QUIET_PROXY}
     ${CREATE_CLIENTS_FUNCTION}
     -- One transaction, because pgcm supervise makes the same grants as soon as the role has the schema.
     BEGIN;

@@ -6,6 +6,7 @@ import { runWithDeadline } from '../../../util/time/deadline.js';
 import { newClient, type NewClient, type PostgresTls } from './login.js';
 import { whileAdvancing } from '../../../util/time/advancing.js';
 import { progressOf, syncsFiles } from './disk-work.js';
+import { QuietReads } from './quiet-reads.js';
 import { spanOf } from '../../../util/time/limits.js';
 
 export interface PostgresOptions {
@@ -50,6 +51,8 @@ export function settingInMs(name: string): string {
 export class Connection {
   readonly #options: PostgresOptions;
   readonly #pg: NewClient;
+  /** Undefined over TCP, where a pooler may share the backend with other clients. */
+  readonly #quiet: QuietReads | undefined;
   #login: Promise<void> | undefined;
   #ended = false;
   /** When the last statement of `work` has ended. Infinity while it runs. */
@@ -58,6 +61,8 @@ export class Connection {
   private constructor(options: PostgresOptions, made: NewClient, onEnd: () => void) {
     this.#options = options;
     this.#pg = made;
+    const isOwn = options.socketDir.startsWith('/') && options.mayBePooled !== true;
+    this.#quiet = isOwn ? new QuietReads(made.client) : undefined;
     const end = (): void => {
       this.#ended = true;
       onEnd();
@@ -137,7 +142,9 @@ export class Connection {
 
   async #send(sql: string, values?: readonly unknown[]): Promise<readonly Row[]> {
     const { client } = this.#pg;
-    const result: unknown = await (values === undefined ? client.query(sql) : client.query(sql, [...values]));
+    const send = (): Promise<unknown> =>
+      values === undefined ? client.query(sql) : client.query(sql, [...values]);
+    const result = await (this.#quiet?.run(sql, send) ?? send());
     const results = (Array.isArray(result) ? result : [result]) as { readonly rows: readonly Row[] }[];
     return results.find((r) => r.rows.length > 0)?.rows ?? [];
   }

@@ -70,15 +70,30 @@ async function followPrimary(
   await login.step(signal, (connection) => advance(connection, slots, slotOf(primary.name), positions));
 }
 
+/** Calls a function for each row. Looks first, so that PostgreSQL's log shows a call only if there is a row. */
+async function callForEach(
+  connection: Connection,
+  call: string,
+  rows: string,
+  values: readonly unknown[],
+): Promise<void> {
+  if ((await connection.query(`SELECT ${rows}`, values)).length > 0)
+    await connection.query(`SELECT ${call} ${rows}`, values);
+}
+
 async function createMissing(connection: Connection, slots: readonly string[]): Promise<void> {
   // Drop and recreate invalidated slots: their WAL is gone, so they cannot be used or advanced.
-  await connection.query(
-    `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+  await callForEach(
+    connection,
+    'pg_drop_replication_slot(slot_name)',
+    `FROM pg_replication_slots
      WHERE slot_name = ANY ($1::text[]) AND wal_status = 'lost' AND NOT active`,
     [slots],
   );
-  await connection.query(
-    `SELECT pg_create_physical_replication_slot(name, true) FROM unnest($1::text[]) AS wanted (name)
+  await callForEach(
+    connection,
+    'pg_create_physical_replication_slot(name, true)',
+    `FROM unnest($1::text[]) AS wanted (name)
      WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = name)`,
     [slots],
   );
@@ -89,8 +104,10 @@ async function createMissing(connection: Connection, slots: readonly string[]): 
  * @returns the slots that could not be dropped, because they are still in use
  */
 async function drop(connection: Connection, former: readonly string[]): Promise<readonly string[]> {
-  await connection.query(
-    `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+  await callForEach(
+    connection,
+    'pg_drop_replication_slot(slot_name)',
+    `FROM pg_replication_slots
      WHERE slot_name = ANY ($1::text[]) AND slot_type = 'physical' AND NOT active`,
     [former],
   );
@@ -112,15 +129,18 @@ async function advance(
   // is no position to copy. If this standby is promoted, the old primary may have to run pg_rewind, and then needs all
   // WAL since the last checkpoint that both servers share. To keep that WAL, advance this slot only to the last
   // checkpoint.
-  await connection.query(
-    `SELECT pg_replication_slot_advance(slot_name, redo_lsn) FROM pg_replication_slots, pg_control_checkpoint()
+  await callForEach(
+    connection,
+    'pg_replication_slot_advance(slot_name, redo_lsn)',
+    `FROM pg_replication_slots, pg_control_checkpoint()
      WHERE slot_name = $1 AND NOT active AND restart_lsn < redo_lsn`,
     [slotOfPrimary],
   );
   const known = Object.entries(positions).filter(([name]) => slots.includes(name));
-  await connection.query(
-    `SELECT pg_replication_slot_advance(slot_name, target)
-     FROM unnest($1::text[], $2::pg_lsn[]) AS v (name, lsn)
+  await callForEach(
+    connection,
+    'pg_replication_slot_advance(slot_name, target)',
+    `FROM unnest($1::text[], $2::pg_lsn[]) AS v (name, lsn)
      JOIN pg_replication_slots ON slot_name = name
      CROSS JOIN LATERAL (SELECT least(lsn, pg_last_wal_replay_lsn())) AS t (target)
      WHERE NOT active AND restart_lsn < target`,

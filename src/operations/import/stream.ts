@@ -78,9 +78,11 @@ export async function subscribe(flow: Flow, address: string): Promise<void> {
  */
 export async function setPatience(cluster: ImportServer, isPatient: boolean): Promise<void> {
   const name = 'wal_receiver_timeout';
+  // A longer timeout is the administrator's, whose own subscriptions may need it.
+  const suits = isPatient ? 'setting::int NOT BETWEEN 1 AND $2::int - 1' : 'setting = $2';
   const isSet = await cluster.has(
     'postgres',
-    'pg_settings WHERE name = $1 AND setting = $2',
+    `pg_settings WHERE CASE WHEN name = $1 THEN ${suits} END`,
     name,
     IMPORT_WAL_TIMEOUT,
   );

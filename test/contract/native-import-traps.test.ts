@@ -244,7 +244,7 @@ describe('pgcm import, with what logical replication cannot carry', () => {
     assert.deepEqual(await site.openSides('one'), ['cluster']);
     assert.match(await site.pgcm(3, 'import', 'back'), /no way back/);
     const [, opening = ''] = /postgres: (.*?)\.?$/m.exec(await site.pgcm(0, 'import', 'finish')) ?? [];
-    assert.equal(await site.sql('cluster', 'postgres', 'SHOW wal_receiver_timeout'), '5s');
+    assert.equal(await site.sql('cluster', 'postgres', 'SHOW wal_receiver_timeout'), '1min');
     await site.sql('source', 'postgres', opening);
     await askOnce(site.client('source', 'two'), 'DELETE FROM hot');
   });

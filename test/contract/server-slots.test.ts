@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { keepSlots } from '../../src/adapters/postgres/slots/slots.js';
+import { withConnection } from '../../src/adapters/postgres/client/connection.js';
 import { unsafeSettings } from '../../src/adapters/postgres/settings/unsafe-settings.js';
 import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
@@ -65,7 +66,9 @@ describe('the replication slots of a member', () => {
     await primary.ask('ALTER ROLE replicator SET synchronous_commit = remote_apply');
     await primary.ask('SELECT pg_reload_conf()');
     const found = async (): Promise<readonly string[]> =>
-      (await unsafeSettings(primary.options, never)).filter((text) => !text.includes('has a bug'));
+      (await withConnection(primary.options.local, 30_000, never, unsafeSettings)).filter(
+        (text) => !text.includes('has a bug'),
+      );
     await eventually(async () => (await found()).length === 0);
     await primary.ask(`ALTER SYSTEM SET max_slot_wal_keep_size = -1`);
     await primary.ask('ALTER SYSTEM SET synchronous_commit = local');

@@ -49,7 +49,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'postgresql',
     [
-      'server-(?!archive|own-archive|first-rules).*',
+      'server-(?!archive|own-archive|first-rules).*|repair-power-cuts|huge-pages',
       'postgres(-.*)?|disk-probe|wal-(disk|sectors)|login-probes|stop-postgres',
     ],
     postgres(
@@ -105,7 +105,7 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'operations',
-    ['native-operations(-faults)?|native-bad-page|native-size'],
+    ['native-operations(-faults)?|native-bad-page|native-size|slow-queries'],
     src('cli/operations/ domain/operations/ adapters/etcd/stores/operations/ member/act/orders'),
     below('src/operations', 'plan phases runner standstill restart-'),
     below('src/operations/kinds', 'configure maintain rebuild reload restart switchover'),

@@ -289,9 +289,12 @@ export class PostgresServer implements Server {
     primary: Upstream | undefined,
     signal: AbortSignal,
   ): Promise<void> {
-    await keepSlots(this.#options, members, primary, signal, this.#xmins);
-    if (primary !== undefined) return;
-    const found = (await unsafeSettings(this.#options, signal)).join('; ');
+    const warn = primary === undefined ? (session: Session) => this.#warnOfUnsafe(session) : undefined;
+    await keepSlots(this.#options, members, primary, signal, this.#xmins, warn);
+  }
+
+  async #warnOfUnsafe(session: Session): Promise<void> {
+    const found = (await unsafeSettings(session)).join('; ');
     if (found !== '' && this.#warned.isNew('settings', found)) {
       const text = `PostgreSQL can lose commits or fill a disk. Correct this: ${found}`;
       this.#log.warn(events.postgresWarning, {}, text);

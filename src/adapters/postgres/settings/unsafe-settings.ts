@@ -1,5 +1,4 @@
-import { withConnection } from '../client/connection.js';
-import type { ServerOptions } from '../options.js';
+import type { Session } from '../client/connection.js';
 
 /**
  * PostgreSQL had a bug: just after server startup, a commit did not always wait for the synchronous standby. This table
@@ -25,17 +24,12 @@ const QUERY = `
  * - max_slot_wal_keep_size is set to unlimited. While a member is stopped, the other members keep WAL for it in
  *   replication slots. This WAL can fill their disks.
  */
-export async function unsafeSettings(
-  { local }: Pick<ServerOptions, 'local'>,
-  signal: AbortSignal,
-): Promise<readonly string[]> {
-  return withConnection(local, local.timeout, signal, async (connection) => {
-    const settings = (await connection.query(QUERY)).map(({ found }) => String(found));
-    const [row] = await connection.query(`SELECT current_setting('server_version_num') AS version`);
-    const version = Number(row?.['version']);
-    const [major, minor] = [Math.floor(version / 10_000), version % 10_000];
-    const fixed = FIXED_IN[major] ?? 0;
-    const old = `PostgreSQL ${major}.${minor} has a bug that can lose commits: update it to ${major}.${fixed}`;
-    return minor < fixed ? [...settings, old] : settings;
-  });
+export async function unsafeSettings(connection: Session): Promise<readonly string[]> {
+  const settings = (await connection.query(QUERY)).map(({ found }) => String(found));
+  const [row] = await connection.query(`SELECT current_setting('server_version_num') AS version`);
+  const version = Number(row?.['version']);
+  const [major, minor] = [Math.floor(version / 10_000), version % 10_000];
+  const fixed = FIXED_IN[major] ?? 0;
+  const old = `PostgreSQL ${major}.${minor} has a bug that can lose commits: update it to ${major}.${fixed}`;
+  return minor < fixed ? [...settings, old] : settings;
 }

@@ -63,11 +63,11 @@ export async function limitSlots(
       await setWhileRunning(connection, { [SETTING]: `+${suitable}MB` });
     } else if (own?.['applied'] === true) {
       // pgcm may have been interrupted between ALTER SYSTEM and the reload.
-      await connection.query(
-        `SELECT pg_reload_conf() FROM pg_settings
-         WHERE name = '${SETTING}' AND setting <> $1 AND source <> 'command line'`,
+      const outdated = await connection.query(
+        `SELECT FROM pg_settings WHERE name = '${SETTING}' AND setting <> $1 AND source <> 'command line'`,
         [String(current)],
       );
+      if (outdated.length > 0) await connection.query('SELECT pg_reload_conf()');
     }
   });
 }

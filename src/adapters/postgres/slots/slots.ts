@@ -18,6 +18,7 @@ import { readState } from '../../../util/files/state-reader.js';
  * failover to this standby. If a member stays down, max_slot_wal_keep_size limits how much WAL its slot retains.
  * @param primary - The current primary. Undefined if this member is the primary itself.
  * @param xmins - Pass the same object in each call, because it measures for how long a slot has been unused.
+ * @param last - Another check of the same round, which so needs no login of its own.
  */
 export async function keepSlots(
   options: ServerOptions,
@@ -25,6 +26,7 @@ export async function keepSlots(
   primary: Upstream | undefined,
   signal: AbortSignal,
   xmins: XminRelease = new XminRelease(options.local),
+  last?: (connection: Connection) => Promise<void>,
 ): Promise<void> {
   const slots = members.filter((name) => name !== options.member).map(slotOf);
   const login = new RoundLogin(options.local);
@@ -34,6 +36,7 @@ export async function keepSlots(
     () => xmins.update(login, slots, signal),
     () => primary && followPrimary(options, login, slots, primary, signal),
     () => primary && keepCopies(options, primary, signal),
+    () => last && login.step(signal, last),
   ];
   // Each step protects the disk or the tables by itself, so a step that fails must not prevent the others.
   const errors: unknown[] = [];

@@ -1,9 +1,4 @@
-import { dirname, resolve } from 'node:path';
-import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
-import { iniItems } from './ini-syntax.js';
-
-/** PgBouncer's own limit. */
-const DEEPEST_INCLUDE = 10;
+import { itemsOfFile } from './ini-file.js';
 
 /**
  * The values of admin_users in these configuration files, and in the files that they include. Unlike
@@ -12,17 +7,9 @@ const DEEPEST_INCLUDE = 10;
 export async function consoleUsersIn(
   files: readonly string[],
   signal: AbortSignal,
-  depth = 0,
 ): Promise<readonly string[]> {
-  const lists: string[] = [];
-  for (const file of depth > DEEPEST_INCLUDE ? [] : files) {
-    const text = await readUserBytes(file, { limit: LARGE_FILE, signal }).then(String, () => '');
-    for (const item of iniItems(text)) {
-      if (item.kind === 'entry' && item.key === 'admin_users') lists.push(item.value);
-      if (item.kind === 'include')
-        lists.push(...(await consoleUsersIn([resolve(dirname(file), item.path)], signal, depth + 1)));
-    }
-  }
-  signal.throwIfAborted();
-  return lists;
+  const items = await Promise.all(files.map((file) => itemsOfFile(file, signal)));
+  return items
+    .flat()
+    .flatMap((item) => (item.kind === 'entry' && item.key === 'admin_users' ? item.value : []));
 }

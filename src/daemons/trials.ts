@@ -2,6 +2,7 @@ import { realpath } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { ConfigOf } from '../config/options.js';
 import {
+  describeClient,
   UNSAVED,
   type ClientWay,
   type Failure,
@@ -17,7 +18,7 @@ import { lostFiles } from '../adapters/pgbouncer/client-ways.js';
 import type { PgBouncer } from '../adapters/pgbouncer/console.js';
 import { withConnection } from '../adapters/postgres/client/connection.js';
 import type { PostgresTls } from '../adapters/postgres/client/login.js';
-import { readLoginRules, type Client } from '../adapters/postgres/rehearsal/login-rules.js';
+import { readLoginRules } from '../adapters/postgres/rehearsal/login-rules.js';
 import { Knocker } from '../adapters/postgres/rehearsal/knock.js';
 import { LocalTrials } from '../adapters/postgres/rehearsal/local.js';
 import { tryReplication } from '../adapters/postgres/rehearsal/replication.js';
@@ -35,13 +36,11 @@ type ProxyConfig = Pick<
   'probe-port' | 'probe-user' | 'probe-database' | 'probe-password' | 'pgbouncer-config-file'
 >;
 
-const nameOf = ({ user, database }: Client): string => `${user} to the database ${database}`;
-
 /** @param bouncers the pooled PgBouncers, and the one of the session endpoint */
 export function proxyTrials(
   config: ProxyConfig,
   etcd: Etcd,
-  bouncers: readonly Pick<PgBouncer, 'ways' | 'loader' | 'waker'>[],
+  bouncers: readonly Pick<PgBouncer, 'ways' | 'loader' | 'waker' | 'waitLimits'>[],
   tls: PostgresTls | undefined,
 ): ProxyTrials {
   const { 'probe-port': port, 'probe-user': user, 'probe-database': database } = config;
@@ -57,31 +56,24 @@ export function proxyTrials(
         return trialOf(error);
       },
     );
-  /**
-   * Tells each PgBouncer which of its pools have limits. A failure of this login is reported by `login`.
-   * @returns the pools that work only as long as their connections last
-   */
-  const checkPools = async (
+  /** Also tells each PgBouncer which of its pools are closed or limited. A failure of this login is reported by `login`. */
+  const withRules = async (
     primary: string,
     ways: readonly ClientWay[],
     signal: AbortSignal,
-  ): Promise<readonly Failure[]> => {
-    const served = new Set(
-      ways.flatMap(({ client, isServed }) => (isServed === true && client ? nameOf(client) : [])),
-    );
-    if (user === '' || served.size === 0) return [];
+  ): Promise<readonly ClientWay[]> => {
     const clients = ways.flatMap(({ client }) => client ?? []);
+    if (user === '' || clients.length === 0) return ways;
     const rules = await withConnection(
       { ...role, socketDir: primary, timeout: Infinity },
       LOGIN_LIMIT,
       signal,
       (connection) => readLoginRules(connection, clients),
     ).catch(() => undefined);
-    if (rules === undefined) return [];
+    if (rules === undefined) return ways;
     for (const { waker } of bouncers) waker.noteRules(rules);
-    return [...new Map(rules.map((rule) => [nameOf(rule), rule.whyClosed]))].flatMap(([about, why]) =>
-      why !== undefined && served.has(about) ? { part: 'pool', member: '', about, why } : [],
-    );
+    const closed = new Map(rules.map((rule) => [describeClient(rule), rule.whyClosed]));
+    return ways.map((way) => ({ ...way, whyClosed: way.client && closed.get(describeClient(way.client)) }));
   };
   return {
     async ways(primary, signal) {
@@ -89,8 +81,11 @@ export function proxyTrials(
       const answers = await Promise.allSettled(asked);
       // The other endpoints are still tried while one PgBouncer is down.
       if (answers.every(({ status }) => status === 'rejected')) await Promise.all(asked);
-      return answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []));
+      const ways = answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []));
+      return withRules(primary, ways, signal);
     },
+    waitLimits: async (signal) =>
+      (await Promise.all(bouncers.map((one) => one.waitLimits(signal).catch(() => [])))).flat(),
     knock: (address, way, signal) => knocker.knock(address, way, signal),
     login: user === '' ? undefined : login,
     async own(primary, ways, signal) {
@@ -103,7 +98,6 @@ export function proxyTrials(
       return [
         ...(unwritable === undefined ? [] : [route(isFromMemory ? UNSAVED : file, unwritable)]),
         ...lost.map((path) => route(path, `PgBouncer needs ${path}, which is missing`)),
-        ...(await checkPools(primary, ways, signal)),
         ...(await tryOtherEtcd(etcd, primary, signal)),
       ];
     },

@@ -2,7 +2,12 @@ import assert from 'node:assert/strict';
 import { afterEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
-import type { ClientWay, ProxyTrials, Trial } from '../../src/domain/checks/rehearsal.js';
+import {
+  DATABASE_SHUT,
+  type ClientWay,
+  type ProxyTrials,
+  type Trial,
+} from '../../src/domain/checks/rehearsal.js';
 import { routeView } from '../../src/domain/routing/route-view.js';
 import { ProxyRehearser } from '../../src/proxy/rehearsal/rehearsal.js';
 import type { VerifiedRoute } from '../../src/proxy/routing/route-applier.js';
@@ -230,4 +235,43 @@ describe('the rehearsal of a proxy', () => {
     assert.ok(all.every(({ state }) => state.value.answers === 'run-1'));
     assert.ok(mostInASecond() <= 300, 'for a switchover');
   });
+});
+
+describe('roles that come and go', () => {
+  const whyClosed = 'the role does not exist';
+  const leases = (more: Partial<ClientWay>): readonly ClientWay[] =>
+    Array.from({ length: 5_000 }, (_, n) => ({ ...wayOf(`lease_${n}`), ...more }));
+
+  it('a closed login is not tried and is no failure, and only some that have connections are named', async () => {
+    const { site, failures, rehearsal } = startOne();
+    site.ways = leases({ whyClosed, isServed: true });
+    await sleep(30_000, never);
+    assert.deepEqual([failures(), site.log.lines], [[], []]);
+    assert.deepEqual(new Set(site.knocks.map(({ user }) => user)), new Set([undefined, 'probe']));
+    assert.equal(rehearsal.state.value.closedLogins?.length, 6);
+    site.ways = leases({ whyClosed });
+    await sleep(11_000, never);
+    assert.deepEqual(rehearsal.state.value, { failures: [] });
+  });
+
+  it('a database that is shut while its pool has connections is a failure', async () => {
+    const { site, failures } = startOne();
+    site.ways = [{ ...wayOf('app'), whyClosed: DATABASE_SHUT, isServed: true }];
+    await sleep(11_000, never);
+    assert.deepEqual(failures(), ['app to the database shop']);
+  });
+
+  for (const [what, dead, app] of [
+    ['known to be closed', { whyClosed }, {}],
+    ['not known to be closed', {}, { isServed: true }],
+  ] as const) {
+    it(`thousands of pools that are ${what} do not hide a rule that one member lacks`, async () => {
+      const { site, failures } = startOne();
+      site.ways = [...leases(dead), { ...wayOf('app'), ...app }];
+      await sleep(30_000, never);
+      site.answer = failsOn('pg02', 'refused', 'app');
+      await sleep(11_000, never);
+      assert.deepEqual(failures(), ['pg02 app to the database shop']);
+    });
+  }
 });

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { statusFindings } from '../../src/checks/findings/all.js';
-import { UNSAVED, type Failure } from '../../src/domain/checks/rehearsal.js';
+import { pauseFindings } from '../../src/checks/findings/proxies.js';
+import { UNSAVED, type Failure, type ProxyRehearsal } from '../../src/domain/checks/rehearsal.js';
 import { dryRun } from '../../src/operations/switchover/dry-run.js';
 import { examine } from '../../src/operations/switchover/examine.js';
 import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
@@ -10,7 +11,7 @@ import { proxyOf } from '../fakes/proxies.js';
 import { leftovers, never, nothing, sigint } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
-import { describeWeighed } from '../../src/domain/checks/finding.js';
+import { describeWeighed, type Finding } from '../../src/domain/checks/finding.js';
 
 useVirtualTime({ limit: 60_000 });
 
@@ -180,6 +181,55 @@ describe('the rehearsal after the move', () => {
     const { status, message } = await run({ force: true });
     assert.deepEqual([status, cluster.primary], [5, 'pg02']);
     assert.match(message, /run: pgcm failover --force --to pg01/);
+  });
+});
+
+describe('what can end single clients', () => {
+  const findings = async (more: Partial<ProxyRehearsal>, isOutage = false) => {
+    cluster.proxies.put(proxyOf('app01', { repeatsPauses: true, rehearsal: { failures: [], ...more } }));
+    const context = cluster.context();
+    await examine(context, never, 0);
+    const facts = context.facts ?? assert.fail();
+    const texts = (all: readonly Finding[]): string =>
+      all.map((one) => describeWeighed(one, false)).join('\n');
+    return {
+      status: texts(statusFindings(facts, () => true)),
+      pause: texts(pauseFindings(facts, 25_000, isOutage)),
+    };
+  };
+  const limit = (setting: string, seconds: number, entry = '') => ({
+    setting,
+    entry,
+    limit: seconds * 1_000,
+  });
+
+  it('a closed login is a notice', async () => {
+    const closedLogins = [{ about: 'lease to the database shop', why: 'the role has NOLOGIN' }];
+    for (const text of Object.values(await findings({ closedLogins })))
+      assert.match(text, /^notice: proxy app01: .*lease to the database shop \(the role has NOLOGIN\).*$/);
+  });
+
+  it("PgBouncer's defaults are no finding", async () => {
+    const waitLimits = [limit('client_login_timeout', 60), limit('query_wait_timeout', 120)];
+    assert.deepEqual(await findings({ waitLimits, holdTimeout: 45_000 }), { status: '', pause: '' });
+  });
+
+  it('a switchover names the limits below pause-expiry, and the status those below hold-timeout', async () => {
+    const waitLimits = [limit('query_timeout', 5), limit('client_login_timeout', 28)];
+    const { status, pause } = await findings({ waitLimits, holdTimeout: 30_000 });
+    assert.match(pause, /^notice: proxy app01: .* query_timeout \(5s\), and .*pause-expiry \(25s\).*$/);
+    assert.match(
+      status,
+      /^notice: .* query_timeout \(5s\), client_login_timeout \(28s\).*hold-timeout \(30s\).*$/,
+    );
+  });
+
+  it('an upgrade names only the limits that it cannot lift', async () => {
+    const waitLimits = [limit('query_timeout', 5), limit('query_wait_timeout', 9, 'the user app')];
+    assert.match(
+      (await findings({ waitLimits }, true)).pause,
+      /towards query_wait_timeout of the user app \(9s\), and/,
+    );
   });
 });
 

@@ -2,6 +2,7 @@ import { access } from 'node:fs/promises';
 import { dirname, isAbsolute } from 'node:path';
 import type { ClientWay, ServerTls } from '../../domain/checks/rehearsal.js';
 import type { ConsoleClient, ConsoleRow } from './console-connection.js';
+import type { LivingPools } from './living-pools.js';
 
 const textOf = (value: unknown): string => (typeof value === 'string' ? value : '');
 
@@ -11,6 +12,7 @@ const textOf = (value: unknown): string => (typeof value === 'string' ? value : 
  */
 export async function waysTo(
   console: Pick<ConsoleClient, 'ask'>,
+  pools: LivingPools,
   primary: string,
   usualPort: number | undefined,
   signal: AbortSignal,
@@ -29,7 +31,7 @@ export async function waysTo(
       .filter(({ host }) => host === primary)
       .map((row) => [row['name'], row]),
   );
-  const ways = (await console.ask('SHOW POOLS', signal)).flatMap(({ database: name, user, ...pool }) => {
+  const ways = (await pools.read(signal)).flatMap(({ database: name, user, ...pool }) => {
     const { port, database, force_user: forced } = databases.get(name) ?? {};
     const client = { user: textOf(forced) || textOf(user), database: textOf(database) };
     const isServed = ['sv_active', 'sv_idle', 'sv_used'].some((column) => Number(pool[column]) > 0);

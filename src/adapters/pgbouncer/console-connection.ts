@@ -1,5 +1,5 @@
 import { statSync } from 'node:fs';
-import { Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import { Client } from 'pg';
 import { describeError, PgcmError, type ErrorCode, hasCode } from '../../domain/errors.js';
 import { BOUNCER_GONE } from '../../domain/checks/inspection.js';
@@ -7,6 +7,7 @@ import type { Log } from '../../domain/log.js';
 import type { Limit, Milliseconds } from '../../domain/time.js';
 import { abortError, runWithDeadline } from '../../util/time/deadline.js';
 import { untilBeat } from '../../util/time/beat.js';
+import { PoolFilteringSocket, type Omitted } from './unused-pools.js';
 
 export interface ConsoleOptions {
   /** The folder of the unix socket (unix_socket_dir in pgbouncer.ini). */
@@ -47,14 +48,14 @@ export function socketPath({ socketDir, port }: ConsoleOptions): string {
 export class ConsoleConnection {
   readonly #options: ConsoleOptions;
   readonly #client: Client;
-  readonly #socket: Socket;
+  readonly #socket: PoolFilteringSocket;
   readonly #socketFile: string | undefined;
   #isClosed = false;
 
   private constructor(
     options: ConsoleOptions,
     client: Client,
-    socket: Socket,
+    socket: PoolFilteringSocket,
     socketFile: string | undefined,
   ) {
     this.#socketFile = socketFile;
@@ -71,7 +72,7 @@ export class ConsoleConnection {
   static async open(options: ConsoleOptions, what: string, signal: AbortSignal): Promise<ConsoleConnection> {
     const where = `PgBouncer at ${socketPath(options)}: ${what}`;
     const socketFile = identityOf(socketPath(options));
-    const socket = new Socket();
+    const socket = new PoolFilteringSocket();
     const client = clientOn(socket, options);
     const onAbort = (): void => void socket.destroy();
     signal.addEventListener('abort', onAbort, { once: true });
@@ -99,11 +100,12 @@ export class ConsoleConnection {
    * Sends a command. Closes the connection if PgBouncer does not answer, because a late answer could be mistaken for
    * the answer to the next command.
    */
-  async ask(command: string, signal: AbortSignal): Promise<readonly ConsoleRow[]> {
+  async ask(command: string, signal: AbortSignal, omitted?: Omitted): Promise<readonly ConsoleRow[]> {
     const onAbort = (): void => this.destroy();
     signal.addEventListener('abort', onAbort, { once: true });
     try {
       signal.throwIfAborted();
+      this.#socket.omitted = omitted;
       // Send no parameters, because the console does not support the extended protocol.
       const { rows } = await this.#client.query<ConsoleRow>(command);
       return rows;
@@ -226,14 +228,15 @@ export class ConsoleClient {
   /**
    * Sends a command that PgBouncer answers at once, with pgbouncer-timeout as the limit. Such commands take turns on
    * one connection. A second one would be no faster, because PgBouncer has a single thread.
+   * @param omitted only for SHOW POOLS
    * @throws PgcmError with the code `unavailable`, `refused`, `timed-out` or `aborted`
    */
-  ask(command: string, signal: AbortSignal): Promise<readonly ConsoleRow[]> {
+  ask(command: string, signal: AbortSignal, omitted?: Omitted): Promise<readonly ConsoleRow[]> {
     const what = `PgBouncer at ${socketPath(this.#options)}: ${command}`;
     return runWithDeadline(what, this.#options.timeout, signal, (within) => {
       const asking = this.#lastAsk.then(() => {
         within.throwIfAborted();
-        return this.askPatiently(command, within, () => undefined);
+        return this.askPatiently(command, within, () => undefined, omitted);
       });
       this.#lastAsk = asking.catch(() => undefined);
       return asking;
@@ -249,12 +252,13 @@ export class ConsoleClient {
     command: string,
     signal: AbortSignal,
     onSent: () => void,
+    omitted?: Omitted,
   ): Promise<readonly ConsoleRow[]> {
     const kept = this.#take();
     if (kept !== undefined) {
       try {
         onSent();
-        return await this.#askAndKeep(kept, command, signal);
+        return await this.#askAndKeep(kept, command, signal, omitted);
       } catch (error) {
         // If PgBouncer has just closed the connection, retry on a new one. All commands are safe to retry.
         if (kept.isOpen || !hasCode(error, 'unavailable')) throw error;
@@ -262,16 +266,17 @@ export class ConsoleClient {
     }
     const opened = await ConsoleConnection.open(this.#options, command, signal);
     onSent();
-    return await this.#askAndKeep(opened, command, signal);
+    return await this.#askAndKeep(opened, command, signal, omitted);
   }
 
   async #askAndKeep(
     connection: ConsoleConnection,
     command: string,
     signal: AbortSignal,
+    omitted: Omitted | undefined,
   ): Promise<readonly ConsoleRow[]> {
     try {
-      return await connection.ask(command, signal);
+      return await connection.ask(command, signal, omitted);
     } finally {
       if (connection.isOpen) this.#keep(connection);
     }

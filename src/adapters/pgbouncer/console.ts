@@ -11,10 +11,13 @@ import { ConsoleClient, socketPath, type ConsoleOptions, type ConsoleRow } from 
 import type { Dialect } from './dialect.js';
 import type { ClientWay } from '../../domain/checks/rehearsal.js';
 import { waysTo } from './client-ways.js';
+import { LivingPools } from './living-pools.js';
 import { ConfigLoader } from './loading/config-loader.js';
 import { isLogin, LoginWait } from './pausing/login-wait.js';
 import { NO_GROWTH, PauseCommands } from './pausing/pause-commands.js';
 import { PoolWaker } from './pausing/pool-waker.js';
+import { waitLimitsOf } from './pausing/wait-limits.js';
+import type { WaitLimit } from '../../domain/routing/wait-limits.js';
 import { OverrideTable, type SettingValues } from './override-table.js';
 import { PgBouncerPools } from './pool-reader.js';
 
@@ -31,6 +34,7 @@ export class PgBouncer implements Bouncer {
   readonly waker: PoolWaker;
   readonly #options: ConsoleOptions;
   readonly #console: ConsoleClient;
+  readonly #living: LivingPools;
   readonly #logins: LoginWait;
   readonly #pausing: PauseCommands;
   #hasResumed = false;
@@ -40,27 +44,37 @@ export class PgBouncer implements Bouncer {
     this.#options = options;
     this.#console = new ConsoleClient(options);
     this.waker = new PoolWaker(this.#console, this.overrides, options.database);
+    this.#living = new LivingPools(this.#console, (pool) => this.waker.isClosed(pool));
     this.#logins = new LoginWait(this.#console, options.loginWait);
     this.#pausing = new PauseCommands(this, this.#console, options, (signal) => this.#afterResume(signal));
     this.loader = new ConfigLoader(this.#console, (...args) => this.#sendReload(...args));
     this.name = socketPath(options);
     this.connections = new PgBouncerConnections(this.#console, options.database, options.timeout);
-    this.poolReader = new PgBouncerPools(this.#console, this.overrides, options.database);
+    this.poolReader = new PgBouncerPools(this.#console, this.overrides, this.#living, options.database);
   }
 
   async databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]> {
     const rows = await this.#console.ask('SHOW DATABASES', signal);
+    this.waker.noteDatabases(rows);
     return rows.map((row) => this.#database(row)).filter(({ name }) => name !== this.#options.database);
   }
 
-  async pools(signal: AbortSignal): Promise<readonly BouncerPool[]> {
-    const rows = await this.#console.ask('SHOW POOLS', signal);
+  async pools(signal: AbortSignal, which?: 'all'): Promise<readonly BouncerPool[]> {
+    const rows = await (which === 'all'
+      ? this.#living.read(signal)
+      : this.#console.ask('SHOW POOLS', signal, 'unused'));
     return rows.map((row) => this.#pool(row)).filter(({ database }) => database !== this.#options.database);
   }
 
   /** See `waysTo`. */
   ways(primary: string, usualPort: number | undefined, signal: AbortSignal): Promise<readonly ClientWay[]> {
-    return waysTo(this.#console, primary, usualPort, signal);
+    return waysTo(this.#console, this.#living, primary, usualPort, signal);
+  }
+
+  /** Without the temporary settings of this process. */
+  async waitLimits(signal: AbortSignal): Promise<readonly WaitLimit[]> {
+    const { version } = await this.dialect(signal);
+    return waitLimitsOf((await this.overrides.read(signal)).usual, version, signal);
   }
 
   untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
@@ -187,6 +201,7 @@ export class PgBouncer implements Bouncer {
       ),
       longestWait: this.#number(row, 'maxwait') * 1_000 + this.#number(row, 'maxwait_us') / 1_000,
       poolMode: this.#poolMode(row),
+      ...(this.waker.isClosed(row) && { isClosed: true }),
     };
   }
 

@@ -1,14 +1,17 @@
 import type { PoolReader, PoolSettings, PoolUse } from '../../domain/routing/pool-limit.js';
 import type { ConsoleClient } from './console-connection.js';
+import type { LivingPools } from './living-pools.js';
 import type { OverrideTable } from './override-table.js';
 
 /** Reads the sizes and the use of the pools from PgBouncer's admin console. */
 export class PgBouncerPools implements PoolReader {
   readonly #console: ConsoleClient;
   readonly #overrides: OverrideTable;
+  readonly #pools: LivingPools;
   readonly #adminDatabase: string;
 
-  constructor(console: ConsoleClient, overrides: OverrideTable, adminDatabase: string) {
+  constructor(console: ConsoleClient, overrides: OverrideTable, pools: LivingPools, adminDatabase: string) {
+    this.#pools = pools;
     this.#console = console;
     this.#overrides = overrides;
     this.#adminDatabase = adminDatabase;
@@ -33,7 +36,7 @@ export class PgBouncerPools implements PoolReader {
     };
     const databases = await this.#console.ask('SHOW DATABASES', signal);
     const sizes = new Map(databases.map(({ name, pool_size }) => [name, Number(pool_size)]));
-    const pools = (await this.#console.ask('SHOW POOLS', signal))
+    const pools = (await this.#pools.read(signal))
       .filter(({ database }) => database !== this.#adminDatabase)
       .map((row): PoolUse => {
         const size = sizes.get(row['database']);

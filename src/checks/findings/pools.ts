@@ -1,13 +1,20 @@
 import type { ConnectionSlots } from '../../domain/checks/checkup.js';
 import { describeShutOut } from '../../domain/routing/client-names.js';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
+import { closedLoginFindings, holdLimitFindings } from '../client-limits.js';
 import { checkupOf, primaryNode, reportOf, valueOf, type Facts } from '../observe.js';
 import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 /** Whether the clients of PgBouncer get a connection to PostgreSQL. */
 export function poolFindings(facts: Facts): readonly Finding[] {
   const proxies = valueOf(facts.proxies)?.proxies ?? [];
-  return [...usedSlots(facts), ...outgrownSlots(facts, proxies), ...reservedNames(proxies)];
+  return [
+    ...usedSlots(facts),
+    ...outgrownSlots(facts, proxies),
+    ...reservedNames(proxies),
+    ...closedLoginFindings(proxies),
+    ...holdLimitFindings(proxies),
+  ];
 }
 
 const NEARLY_ALL = 0.9;

@@ -4,6 +4,7 @@ import type { ProxyState, SeenProxy } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../domain/spans.js';
 import { shortName } from '../absence.js';
+import { closedLoginFindings, pauseLimitFindings } from '../client-limits.js';
 import { labelOf, pausedProxies, valueOf, type Facts } from '../observe.js';
 import { isOnLostHost } from './absent.js';
 import { finding, notice, type Finding } from '../../domain/checks/finding.js';
@@ -80,7 +81,11 @@ export function failedPauseFindings({ proxies }: Facts): readonly Finding[] {
 }
 
 /** Problems that could make a pause fail, or harm clients during the pause. */
-export function pauseFindings(facts: Facts, expiry: Milliseconds | 'never'): readonly Finding[] {
+export function pauseFindings(
+  facts: Facts,
+  expiry: Milliseconds | 'never',
+  isOutage = false,
+): readonly Finding[] {
   const { problems = [] } = valueOf(facts.proxies) ?? {};
   const alone = nodesWithoutProxy(facts);
   const all = [...livingProxies(facts).map(({ id, bouncers }) => ({ subject: id, bouncers })), ...alone];
@@ -90,6 +95,8 @@ export function pauseFindings(facts: Facts, expiry: Milliseconds | 'never'): rea
     ),
     ...alone.flatMap(({ subject, bouncers }) => silentBouncers(subject, bouncers)),
     ...all.flatMap(({ subject, bouncers }) => bouncers.flatMap((one) => settings(subject, one, expiry))),
+    ...pauseLimitFindings(livingProxies(facts), expiry, isOutage),
+    ...closedLoginFindings(livingProxies(facts)),
   ];
 }
 

@@ -315,6 +315,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       log,
       viewOf: (host) => views.of(host),
       phase: () => requests.phase,
+      holdTimeout,
       isPaused: () => pauses.paused || waitingClients.comeFirst,
     });
   const { identity, registration, publicAddresses } = parts;

@@ -1,6 +1,7 @@
 import type { Address } from '../address.js';
 import type { MemberReport } from '../cluster/coordination.js';
 import { isPromotable, type Spec } from '../operations/spec.js';
+import type { WaitLimit } from '../routing/wait-limits.js';
 import type { Milliseconds } from '../time.js';
 
 /*
@@ -11,7 +12,7 @@ import type { Milliseconds } from '../time.js';
 /**
  * - `clients`: a proxy logs in to a member, by the way that its clients would take.
  * - `route`: a proxy writes and loads the configuration of its PgBouncer.
- * - `pool`: PostgreSQL would admit the role of a pool again.
+ * - `pool`: the database of a pool would accept its connections again.
  * - `database`: a member logs in to one of its own databases.
  * - `library`: a member has the libraries, locales and dictionary files that a database needs.
  * - `replication`: a member opens a replication connection to another one.
@@ -57,8 +58,16 @@ export interface MemberRehearsal {
   readonly untried: number;
 }
 
+export const MOST_CLOSED_LOGINS = 6;
+
 export interface ProxyRehearsal {
   readonly failures: readonly Failure[];
+  /** Some logins that were closed on purpose, and whose pools still have connections. They are no failures. */
+  readonly closedLogins?: readonly Pick<Failure, 'about' | 'why'>[] | undefined;
+  /** The limits with which this host's PgBouncers would end a waiting client. */
+  readonly waitLimits?: readonly WaitLimit[] | undefined;
+  /** The present value of hold-timeout. Set together with `waitLimits`. */
+  readonly holdTimeout?: Milliseconds | undefined;
   /** The last `PauseRequest.rehearsal` that this proxy has carried out. */
   readonly answers?: string | undefined;
 }
@@ -89,7 +98,15 @@ export interface ClientWay {
   readonly client?: { readonly user: string; readonly database: string } | undefined;
   /** Whether PgBouncer has a connection to the primary for this client now. */
   readonly isServed?: boolean;
+  /** Set if the primary would turn this client away after its password. Every member has the same catalog. */
+  readonly whyClosed?: string | undefined;
 }
+
+export const describeClient = ({ user, database }: NonNullable<ClientWay['client']>): string =>
+  `${user} to the database ${database}`;
+
+/** The one `whyClosed` that is a failure: the database is out of service for every role, but its pools still use it. */
+export const DATABASE_SHUT = 'the database has ALLOW_CONNECTIONS false';
 
 /** What PostgreSQL would do with a login after its password. */
 export interface LoginRule {
@@ -111,6 +128,8 @@ export interface ProxyTrials {
   readonly login: ((address: Address, signal: AbortSignal) => Promise<Trial>) | undefined;
   /** What would keep this host from following any new primary. */
   own(primary: Address, ways: readonly ClientWay[], signal: AbortSignal): Promise<readonly Failure[]>;
+  /** Leaves out a PgBouncer that does not answer. */
+  waitLimits?(signal: AbortSignal): Promise<readonly WaitLimit[]>;
   /** How many proxies the cluster has. @throws PgcmError if etcd does not answer */
   proxies(signal: AbortSignal): Promise<number>;
 }

@@ -36,6 +36,8 @@ export interface BouncerPool {
   /** How long the oldest waiting client has been waiting (maxwait). */
   readonly longestWait: Milliseconds;
   readonly poolMode: PoolMode | undefined;
+  /** Whether the last rehearsal has found its login closed. Its clients then wait in vain, through no fault of the cluster. */
+  readonly isClosed?: boolean;
 }
 
 /**
@@ -58,7 +60,8 @@ export interface Bouncer {
 
   databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]>;
 
-  pools(signal: AbortSignal): Promise<readonly BouncerPool[]>;
+  /** A pool without any client or connection may be missing. With `all`, it is missing only if its login was found closed. */
+  pools(signal: AbortSignal, which?: 'all'): Promise<readonly BouncerPool[]>;
 
   /**
    * Stops the pools from growing, and waits briefly for the logins to PostgreSQL that a PAUSE would interrupt: see

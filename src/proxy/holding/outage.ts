@@ -1,4 +1,5 @@
 import type { Bouncer } from '../../domain/routing/bouncer.js';
+import { waitSettings } from '../../domain/routing/wait-limits.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -7,8 +8,8 @@ import { Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 
-/** With these settings, PgBouncer disconnects a client that waits. 0 means never. */
-const NO_LIMITS = { query_wait_timeout: '0', client_login_timeout: '0' };
+/** 0 means never. A setting that this PgBouncer lacks is left out. */
+const NO_LIMITS = Object.fromEntries(waitSettings.map((name) => [name, '0']));
 
 /** Somebody else's RELOAD brings the old values back. */
 const INTERVAL: Milliseconds = 2_000;

@@ -53,6 +53,9 @@ const FAILURES_BEFORE_WARNING = 4;
 
 const MOST_SHUT_OUT = 10;
 
+/** The clients of a dropped role leave soon, so only the newest such roles are remembered. */
+const MOST_DROPPED = 1_000;
+
 const SLOW_LOGIN: Milliseconds = 1_000;
 
 /**
@@ -71,7 +74,7 @@ export class ClientList implements Service {
    * starts empty. A needless second RELOAD can cause errors for clients: see docs/developers/architecture.md.
    */
   readonly #outdated = new Set<Bouncer>();
-  /** The roles that have lost a password since this process started. */
+  /** The roles that have lost a password since this process started, the oldest first. */
   readonly #changed = new Set<string>();
   #secrets: ReadonlyMap<string, string> = new Map();
   /** Since when the primary owes an answer. A timeout does not end that. */
@@ -161,6 +164,7 @@ export class ClientList implements Service {
     const secrets = new Map(roles.map(({ name, secret }) => [name, secret]));
     for (const [role, secret] of this.#secrets) {
       if (secrets.get(role) === secret) continue;
+      this.#changed.delete(role);
       this.#changed.add(role);
       if (!secrets.has(role)) continue;
       const text =
@@ -169,6 +173,8 @@ export class ClientList implements Service {
       this.#options.log.info(events.clientListPassword, { role }, text);
     }
     this.#secrets = secrets;
+    const dropped = [...this.#changed].filter((role) => !secrets.has(role));
+    for (const role of dropped.slice(0, -MOST_DROPPED)) this.#changed.delete(role);
   }
 
   async #serve(bouncer: Bouncer, signal: AbortSignal): Promise<void> {

@@ -55,7 +55,9 @@ export class QueueWatch implements Chore<PoolSnapshot> {
       this.#slow.clear();
     }
     this.queues = all.flatMap((pools, bouncer) =>
-      pools.filter(({ clientsWaiting }) => clientsWaiting > 0).map((pool) => this.#see(bouncer, pool, now)),
+      pools
+        .filter(({ clientsWaiting, isClosed }) => clientsWaiting > 0 && isClosed !== true)
+        .map((pool) => this.#see(bouncer, pool, now)),
     );
     for (const [key, { queue, seenAt }] of this.#slow)
       if (now - seenAt > (isLong(queue) ? 0 : LULL)) this.#slow.delete(key);

@@ -1,6 +1,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Address } from '../../domain/address.js';
-import type { ClientWay, Failure, ProxyTrials, Trial } from '../../domain/checks/rehearsal.js';
+import {
+  describeClient,
+  type ClientWay,
+  type Failure,
+  type ProxyTrials,
+  type Trial,
+} from '../../domain/checks/rehearsal.js';
 import { monotonic } from '../../util/time/clock.js';
 import { Evidence } from '../../util/net/evidence.js';
 
@@ -24,6 +30,23 @@ const includes = (one: ClientWay, other: ClientWay): boolean =>
   other.client === undefined &&
   one.port === other.port &&
   isDeepStrictEqual(one.tls, other.tls);
+
+/** A refusal of a closed login says nothing about a member, and thousands of dropped roles would delay the real trials. */
+function openWays(ways: readonly ClientWay[]): readonly ClientWay[] {
+  const open = ways.filter(({ whyClosed }) => whyClosed === undefined);
+  const ports = new Set(open.map(({ port }) => port));
+  const others = new Map(ways.map((way) => [way.port, way]));
+  return [
+    ...open,
+    ...[...others.values()].flatMap(({ port, tls }) => (ports.has(port) ? [] : { port, tls })),
+  ];
+}
+
+/** Takes from both lists in turn, so that neither can starve the other. */
+const inTurn = <T>(one: readonly T[], other: readonly T[]): readonly T[] => [
+  ...one.flatMap((item, at) => [item, ...other.slice(at, at + 1)]),
+  ...other.slice(one.length),
+];
 
 /** Tries the members as the clients of this proxy would, a few clients in each round, and remembers the results. */
 export class ClientTrials {
@@ -69,16 +92,22 @@ export class ClientTrials {
   }
 
   #due(ways: readonly ClientWay[]): readonly ClientWay[] {
-    const all = new Map(ways.map((way) => [keyOf(way), way]));
+    const all = new Map(openWays(ways).map((way) => [keyOf(way), way]));
     for (const key of this.#known.keys()) if (!all.has(key)) this.#known.delete(key);
     const wanted = [...this.#known].filter(([key, { isWanted }]) => isWanted || all.get(key)?.isServed);
+    const fresh = [...all.keys()].filter((key) => !this.#known.has(key));
+    const isServed = (key: string): boolean => all.get(key)?.isServed === true;
+    const known = wanted.map(([key]) => key);
+    const served = inTurn(fresh.filter(isServed), known.filter(isServed));
     const keys = new Set([
       ...wanted.flatMap(([key, { refusals }]) => (refusals.length > 0 ? key : [])).slice(0, 1),
-      ...[...all.keys()].filter((key) => !this.#known.has(key)),
-      ...wanted.map(([key]) => key),
+      ...inTurn(
+        served,
+        [...fresh, ...known].filter((key) => !isServed(key)),
+      ),
     ]);
     const open = [...keys].flatMap((key) => all.get(key) ?? []);
-    const due = open.filter((way) => !open.some((other) => includes(other, way)));
+    const due = open.filter((way) => way.client !== undefined || !open.some((other) => includes(other, way)));
     // PostgreSQL logs each refusal, so an unwanted client is not imitated again. The connection is still tried.
     return due.length > 0 ? due : ways.slice(0, 1).map(({ port, tls }) => ({ port, tls }));
   }
@@ -118,7 +147,7 @@ export class ClientTrials {
     if (before === undefined && !isAdmitted && atPrimary?.kind !== 'refused') return;
     const isWanted =
       isAdmitted || (before?.isWanted === true && !knocks.every((one) => one?.kind === 'refused'));
-    const about = `${way.client?.user ?? ''} to the database ${way.client?.database ?? ''}`;
+    const about = describeClient(way.client ?? { user: '', database: '' });
     const refusals = targets.flatMap(({ name: member }, at): readonly Failure[] => {
       const knock = knocks[at];
       if (knock?.kind === 'refused') return [{ part: 'clients', member, about, why: knock.why }];

@@ -3,12 +3,18 @@ import type { Address } from '../../domain/address.js';
 import type { Log } from '../../domain/log.js';
 import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
 import {
+  DATABASE_SHUT,
+  describeClient,
+  MOST_CLOSED_LOGINS,
   MOST_FAILURES,
   proxyPace,
+  type ClientWay,
+  type Failure,
   type ProxyRehearsal,
   type ProxyTrials,
 } from '../../domain/checks/rehearsal.js';
 import type { RouteView } from '../../domain/routing/route-view.js';
+import { shortestLimits } from '../../domain/routing/wait-limits.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
@@ -31,6 +37,7 @@ export interface ProxyRehearserOptions {
   readonly phase: () => PauseRequest['phase'] | undefined;
   /** Waiting clients come first, so there is no regular round meanwhile. */
   readonly isPaused: () => boolean;
+  readonly holdTimeout?: () => Milliseconds;
   readonly log: Log;
   readonly random?: () => number;
 }
@@ -43,6 +50,14 @@ const STANDS_FOR = { inSwitchover: 60_000, afterwards: 7_000 } satisfies Record<
 
 /** How many of its clients a regular round imitates. */
 const SOME_CLIENTS = 2;
+
+/** The closed logins that work as long as PgBouncer's connections last. */
+function closedButServed(ways: readonly ClientWay[]): readonly Pick<Failure, 'about' | 'why'>[] {
+  const found = ways.flatMap(({ client, isServed, whyClosed: why }) =>
+    client && isServed === true && why !== undefined ? [[describeClient(client), why] as const] : [],
+  );
+  return [...new Map(found)].map(([about, why]) => ({ about, why }));
+}
 
 /** The proxy's share of the rehearsal: regularly, and when a switchover asks, it tries every member that is up. */
 export class ProxyRehearser implements Service {
@@ -110,11 +125,11 @@ export class ProxyRehearser implements Service {
   }
 
   async #round(clients: number, answers: string | undefined, signal: AbortSignal): Promise<void> {
-    const { trials, phase, log } = this.#options;
+    const { trials, phase, holdTimeout, log } = this.#options;
     const targets = this.#targets();
     const primary = targets.find(({ isPrimary }) => isPrimary)?.address;
     const before = this.state.value;
-    let { failures } = before;
+    let { failures, closedLogins = [], waitLimits = [] } = before;
     try {
       // Other parts of the proxy report a PgBouncer that does not answer.
       const ways =
@@ -126,15 +141,26 @@ export class ProxyRehearser implements Service {
           isAfterMove && (await this.#clients.allPass(primary, ways, clients, signal))
             ? []
             : this.#clients.run(targets, ways, clients, signal);
-        const found = [trials.own(primary, ways, signal), tryMembers()];
-        failures = (await Promise.all(found)).flat().slice(0, MOST_FAILURES);
+        const found = await Promise.all([trials.own(primary, ways, signal), tryMembers()]);
+        const closed = closedButServed(ways);
+        const shut = closed.flatMap((one): readonly Failure[] =>
+          one.why === DATABASE_SHUT ? [{ part: 'pool', member: '', ...one }] : [],
+        );
+        failures = [...found.flat(), ...shut].slice(0, MOST_FAILURES);
+        closedLogins = closed.filter(({ why }) => why !== DATABASE_SHUT).slice(0, MOST_CLOSED_LOGINS);
+        waitLimits = shortestLimits((await trials.waitLimits?.(signal)) ?? []);
         if (answers !== before.answers) this.#answeredAt = monotonic();
       }
     } catch (error) {
       if (!signal.aborted) throw error;
     }
     logRehearsal(before.failures, failures, log);
-    const state = { failures, ...(answers !== undefined && { answers }) };
+    const state = {
+      failures,
+      ...(closedLogins.length > 0 && { closedLogins }),
+      ...(waitLimits.length > 0 && { waitLimits, holdTimeout: holdTimeout?.() ?? 0 }),
+      ...(answers !== undefined && { answers }),
+    };
     if (!isDeepStrictEqual(state, before)) this.state.set(state);
   }
 }

@@ -21,7 +21,7 @@ export class ReadOnlyBouncer extends PgBouncer {
 
   override async reload(signal: AbortSignal): Promise<void> {
     const areLoggedIn = async (): Promise<boolean> =>
-      !(await this.#console.ask('SHOW POOLS', signal)).some((pool) => Number(pool['sv_login']) > 0);
+      !(await this.#console.ask('SHOW POOLS', signal, 'unused')).some((pool) => Number(pool['sv_login']) > 0);
     const waiting = { what: 'waiting for logins', every: CHECK_INTERVAL, limit: LONGEST_LOGIN };
     await this.loader.reload(() => until(areLoggedIn, waiting, signal), signal);
   }

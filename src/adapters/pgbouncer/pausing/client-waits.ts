@@ -50,7 +50,9 @@ export class ClientWaits {
 
   record(bouncer: Bouncer, all: readonly BouncerPool[]): Sample {
     const scope = this.#scope();
-    const pools = all.filter(({ database }) => scope === 'all' || scope.includes(database));
+    const pools = all.filter(
+      ({ database, isClosed }) => isClosed !== true && (scope === 'all' || scope.includes(database)),
+    );
     const clientsWaiting = pools.reduce((sum, pool) => sum + pool.clientsWaiting, 0);
     const longestWait = Math.max(0, ...pools.map((pool) => pool.longestWait));
     const sample = { clientsWaiting, longestWait, at: monotonic() };

@@ -38,7 +38,7 @@ export async function inspectBouncer(
       async (on) => {
         const [databases, pools, poolMode, wait] = await Promise.all([
           bouncer.databases(on),
-          bouncer.pools(on),
+          bouncer.pools(on, 'all'),
           bouncer.setting('pool_mode', on),
           bouncer.setting('query_wait_timeout', on),
         ]);

@@ -198,9 +198,11 @@ export class LoginGate {
     await this.#opening;
     const databases = await this.#console.ask('SHOW DATABASES', signal);
     const clients = await this.#clients(databases, signal);
+    this.#waker.noteDatabases(databases);
     for (const client of clients) {
       const isPaused = paused === 'all' || paused.includes(String(client['database']));
-      if (isPaused && client['state'] === 'waiting') pools.set(poolOf(client), []);
+      if (isPaused && client['state'] === 'waiting' && !this.#waker.isClosed(client))
+        pools.set(poolOf(client), []);
     }
     const idle = this.#waker.choose(clients, databases);
     this.#hasIdlePools = idle.length > 0;
@@ -296,7 +298,7 @@ export class LoginGate {
       const servers = await this.#console.ask('SHOW SERVERS', signal);
       const served = takeServed(pools, servers);
       if (pools.size === 0) return true;
-      const all = await this.#console.ask('SHOW POOLS', signal);
+      const all = await this.#console.ask('SHOW POOLS', signal, 'unused');
       const left = all.filter((pool) => pools.has(poolOf(pool)) && (hasWaiting(pool) || isWaking(pool)));
       if (left.length === 0) return true;
       if (served.length > 0) await this.#gate.spare(served);

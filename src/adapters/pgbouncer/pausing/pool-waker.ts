@@ -27,7 +27,9 @@ export class PoolWaker {
   readonly #adminDatabase: string;
   /** The pools whose connections a pause has closed, and until when that counts. */
   readonly #emptied = new Map<string, Milliseconds>();
-  #rules: readonly LoginRule[] = [];
+  #rules: ReadonlyMap<string, LoginRule> = new Map();
+  /** A rule has PostgreSQL's name of the database, and a pool has PgBouncer's. */
+  #realNames: ReadonlyMap<unknown, unknown> = new Map();
   #endsAt: Milliseconds | undefined;
 
   constructor(console: ConsoleClient, overrides: Overrides, adminDatabase: string) {
@@ -37,7 +39,17 @@ export class PoolWaker {
   }
 
   noteRules(rules: readonly LoginRule[]): void {
-    this.#rules = rules;
+    this.#rules = new Map(rules.map((rule) => [poolOf({ database: rule.database, user: rule.user }), rule]));
+  }
+
+  /** @param databases the rows of SHOW DATABASES */
+  noteDatabases(databases: readonly ConsoleRow[]): void {
+    this.#realNames = new Map(databases.map(({ name, database }) => [name, database]));
+  }
+
+  /** Whether PostgreSQL turns a pool's login away, as for a dropped role. To wait for such a login helps nobody. */
+  isClosed(pool: ConsoleRow): boolean {
+    return this.#ruleOf(pool)?.whyClosed !== undefined;
   }
 
   noteEmptied(pools: Iterable<string>, countsFor: Milliseconds = Infinity): void {
@@ -45,13 +57,13 @@ export class PoolWaker {
   }
 
   /**
-   * Call this once, at the end of a pause.
+   * Call this once, at the end of a pause, after `noteDatabases`.
    * @returns the idle pools that the pause has emptied, or none if `begin` could harm another pool
    */
   choose(clients: readonly ConsoleRow[], databases: readonly ConsoleRow[]): readonly string[] {
     const emptied = new Set([...this.#emptied].filter(([, end]) => end > monotonic()).map(([pool]) => pool));
     this.#emptied.clear();
-    const used = new Set(clients.map(poolOf));
+    const used = new Set(clients.filter((client) => !this.isClosed(client)).map(poolOf));
     const waiting = new Set(clients.filter(({ state }) => state === 'waiting').map(poolOf));
     // An entry with `user=` logs in even without clients.
     const forced = databases.flatMap(({ name: database, force_user: user }) =>
@@ -63,9 +75,10 @@ export class PoolWaker {
         .map((pool) => [poolOf(pool), pool]),
     );
     if (reached.size > MOST_POOLS_TO_WAKE) return [];
-    // A pool that was empty anyway must not take a connection that another one needs, or be refused.
+    // A pool that was empty anyway must not take a connection that another one needs, or be spoilt by a refusal.
     for (const [name, pool] of reached) {
-      if (!emptied.has(name) && !waiting.has(name) && this.#accessOf(pool, databases) !== 'free') return [];
+      const isHarmless = this.isClosed(pool) || this.#ruleOf(pool)?.isLimited === false;
+      if (!emptied.has(name) && !waiting.has(name) && !isHarmless) return [];
     }
     return [...emptied].filter((pool) => used.has(pool) && !waiting.has(pool));
   }
@@ -94,22 +107,17 @@ export class PoolWaker {
   async #isDone(isLate: boolean, signal: AbortSignal): Promise<boolean> {
     const servers = await this.#console.ask('SHOW SERVERS', signal);
     const served = new Set(servers.filter(isReady).map(poolOf));
-    const empty = (await this.#console.ask('SHOW POOLS', signal))
+    const empty = (await this.#console.ask('SHOW POOLS', signal, 'unused'))
       .filter((pool) => pool['database'] !== this.#adminDatabase && Number(pool['cl_active']) > 0)
       .filter((pool) => !served.has(poolOf(pool)));
     if (empty.length === 0) return true;
     // At PgBouncer's own limits, an idle pool does not even try.
     const isAtLimit = await readConnectionLimits(this.#console, signal);
-    const trying = empty.filter((pool) => !isAtLimit(pool, servers));
-    if (!isLate) return trying.length === 0;
-    const databases = await this.#console.ask('SHOW DATABASES', signal);
-    return !trying.some((pool) => this.#accessOf(pool, databases) === 'limited');
+    const trying = empty.filter((pool) => !isAtLimit(pool, servers) && !this.isClosed(pool));
+    return isLate ? !trying.some((pool) => this.#ruleOf(pool)?.isLimited === true) : trying.length === 0;
   }
 
-  #accessOf(pool: ConsoleRow, databases: readonly ConsoleRow[]): 'free' | 'limited' | 'doubtful' {
-    const database = databases.find(({ name }) => name === pool['database'])?.['database'];
-    const rule = this.#rules.find((one) => one.user === pool['user'] && one.database === database);
-    if (rule === undefined || rule.whyClosed !== undefined) return 'doubtful';
-    return rule.isLimited ? 'limited' : 'free';
+  #ruleOf({ database, user }: ConsoleRow): LoginRule | undefined {
+    return this.#rules.get(poolOf({ database: this.#realNames.get(database), user }));
   }
 }

@@ -1,4 +1,4 @@
-import type { ClientWay, LoginRule } from '../../../domain/checks/rehearsal.js';
+import { DATABASE_SHUT, type ClientWay, type LoginRule } from '../../../domain/checks/rehearsal.js';
 import { textOf, type Connection } from '../client/connection.js';
 
 /** PostgreSQL checks these things after the password, and only at a login. Every role may read them. */
@@ -6,7 +6,7 @@ const RULES = `
     SELECT c.role, c.database, CASE
       WHEN r.oid IS NULL THEN 'the role does not exist'
       WHEN d.oid IS NULL THEN 'the database does not exist'
-      WHEN NOT d.datallowconn THEN 'the database has ALLOW_CONNECTIONS false'
+      WHEN NOT d.datallowconn THEN '${DATABASE_SHUT}'
       WHEN NOT r.rolcanlogin THEN 'the role has NOLOGIN'
       WHEN r.rolvaliduntil < now() THEN 'the password has expired (VALID UNTIL)'
       WHEN r.rolsuper THEN NULL

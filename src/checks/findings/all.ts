@@ -87,7 +87,7 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     ...historyFindings(facts, options.pauseExpiry),
     ...proxyFindings(facts, isLeftover),
     // For an upgrade, the proxies lift this limit.
-    ...pauseFindings(facts, options.pauseExpiry).filter(
+    ...pauseFindings(facts, options.pauseExpiry, options.isOutage).filter(
       ({ kind }) => options.isOutage !== true || kind !== 'query-wait-timeout',
     ),
     ...vanishedFindings(facts),

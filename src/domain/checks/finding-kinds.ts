@@ -144,6 +144,8 @@ export const findingKinds = {
   'endpoint-full': { status: 'note' },
   'connections-used': { status: 'problem', alert: 'critical', harms: 'clients' },
   'pools-too-large': { status: 'note' },
+  'login-closed': { status: 'note', switchover: 'notice' },
+  'wait-limit': { status: 'note', switchover: 'notice' },
   'reserved-name': { status: 'note' },
   'no-packet-rule': { status: 'note' },
   'prepared-statements': { status: 'note' },

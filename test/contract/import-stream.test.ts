@@ -122,6 +122,32 @@ describe('the stream of an import, where PostgreSQL logs nothing', () => {
     assert.equal(brought(await copy()), 'public.bad');
   });
 
+  it('copies a table again if the source gives up its slot, and names the setting the second time', async () => {
+    const set = (value: string): void =>
+      pair.psql(`ALTER SYSTEM SET max_slot_wal_keep_size = ${value}; SELECT pg_reload_conf()`, 'postgres');
+    const loseSlot = async (): Promise<void> => {
+      const slot = `FROM pg_replication_slots WHERE slot_name ~ '_sync_' AND wal_status <> 'lost'`;
+      await holds('source', `SELECT true ${slot} AND confirmed_flush_lsn IS NOT NULL`);
+      const first = String(await pair.ask('source', `SELECT restart_lsn::text ${slot}`));
+      while ((await pair.ask('source', `SELECT true ${slot} AND restart_lsn = '${first}'`)) === true) {
+        pair.psql('UPDATE notes SET n = n; SELECT pg_switch_wal(); CHECKPOINT', 'postgres');
+        await delay(1_000);
+      }
+    };
+    pair.psql(`CREATE FUNCTION waits() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+        WHILE EXISTS (SELECT FROM pg_roles WHERE rolname = 'waiting') LOOP PERFORM pg_sleep(0.1); END LOOP; RETURN true; END $$;
+      CREATE TABLE large (id int PRIMARY KEY CHECK (waits())); INSERT INTO large VALUES (1)`);
+    set(`'96MB'`);
+    await pair.ask('cluster', 'CREATE ROLE waiting');
+    const [said] = await Promise.all([pair.run('copy'), loseSlot().then(loseSlot)]);
+    assert.match(said, /^stopped.*public\.large: .*Raise max_slot_wal_keep_size/);
+    const [again] = await Promise.all([
+      copy(),
+      loseSlot().then(() => pair.ask('cluster', 'DROP ROLE waiting')),
+    ]).finally(() => set('DEFAULT'));
+    assert.equal(brought(again), 'public.large; public.large');
+  });
+
   it('copies the database again if no table can be left out, and saves what the source has dropped', async () => {
     await pair.ask('source', 'ALTER PUBLICATION pgcm_import ADD TABLE notes');
     pair.psql(`${renamedAndBack(6)}; DROP TABLE bad`);

@@ -83,14 +83,30 @@ export const sightStream = async (flow: Flow): Promise<WorkerSighting> => ({
   place: await appliedPosition(flow),
 });
 
+/** The source's slot for the copy of the table in a row of pg_subscription_rel. */
+const COPY_SLOT = `format('pg_%s_sync_%s_%s', srsubid, srrelid, (pg_control_system()).system_identifier)`;
+
+/** The tables whose copy can never end, because the source has given up their slot. PostgreSQL counts no error for them. */
+export async function tablesWithLostSlot({ database, from, to }: Flow): Promise<readonly string[]> {
+  const lost = await from.list(
+    database,
+    `SELECT slot_name FROM pg_replication_slots WHERE wal_status = 'lost'`,
+  );
+  if (lost.length === 0) return [];
+  return to.list(
+    database,
+    `SELECT srrelid::regclass::text FROM pg_subscription_rel WHERE srsubstate IN ('d', 'f') AND ${COPY_SLOT} = ANY ($1)`,
+    lost,
+  );
+}
+
 /** The workers of the tables whose copy has begun, by the name of the table. */
 export async function sightCopies(flow: Flow): Promise<ReadonlyMap<string, WorkerSighting>> {
   const { database, from, to } = flow;
   const errors = await errorCount(flow, 'sync');
   const tables = await to.rows<{ name: string; place: string; pid: number | null; slot: string }>(
     database,
-    `SELECT srrelid::regclass::text AS name, srsubstate AS place, pid,
-       format('pg_%s_sync_%s_%s', srsubid, srrelid, (pg_control_system()).system_identifier) AS slot
+    `SELECT srrelid::regclass::text AS name, srsubstate AS place, pid, ${COPY_SLOT} AS slot
      FROM pg_subscription_rel LEFT JOIN pg_stat_get_subscription(${OWN_SUBSCRIPTION}) ON relid = srrelid WHERE srsubstate IN ('d', 'f')`,
   );
   const slots = await from.rows<{ name: string; pid: number | null }>(

@@ -13,7 +13,14 @@ import { FOR_HOST, Room } from '../../../adapters/postgres/disk/room.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { blockageOf } from './blockage.js';
-import { errorCount, FailureStreak, LOOK_INTERVAL, sightCopies, sightStream } from './failures.js';
+import {
+  errorCount,
+  FailureStreak,
+  LOOK_INTERVAL,
+  sightCopies,
+  sightStream,
+  tablesWithLostSlot,
+} from './failures.js';
 import { sourceTables } from './publications.js';
 
 /**
@@ -189,6 +196,8 @@ export class ReplicationWorkers {
     if (changed.length > 0)
       await this.#task.say(`the source has changed these tables of ${database} meanwhile: ${some(changed)}`);
     if (changed.length > 0) return true;
+    const message = `${from.title} has given up the slot of this table, because it kept too much WAL during the copy. Raise max_slot_wal_keep_size there`;
+    if (await this.#giveUp((await tablesWithLostSlot(flow)).map((name) => ({ name, message })))) return true;
     const failing = await this.#failingWorkers();
     if (errors.length === 0 && failing.length === 0) return false;
     if (await addEnumValues(this.#task, database)) return true;
@@ -196,7 +205,13 @@ export class ReplicationWorkers {
       const error = errors.find((one) => isAbout(one, subscription, table));
       return error === undefined ? [] : { name: table.name, message: error.message };
     });
-    const failed: readonly FailedTable[] = logged.length > 0 ? logged : await this.#tablesBehind(failing);
+    return this.#giveUp(logged.length > 0 ? logged : await this.#tablesBehind(failing));
+  }
+
+  /** Withdraws these tables, so that the next pass copies them again. @returns whether there are any */
+  async #giveUp(failed: readonly FailedTable[]): Promise<boolean> {
+    const flow = this.#flow;
+    const { database } = flow;
     if (failed.length === 0) return false;
     await withdraw(
       flow,

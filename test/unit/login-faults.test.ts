@@ -3,7 +3,14 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { isClosed, outcomeOf } from '../../src/adapters/postgres/process/admission.js';
 import { parseAddress } from '../../src/domain/address.js';
-import { causeOfError, describeAccess, type AccessCause } from '../../src/domain/checks/server-access.js';
+import {
+  accessCauses,
+  causeOfError,
+  cureOf,
+  withState,
+  describeAccess,
+  type AccessCause,
+} from '../../src/domain/checks/server-access.js';
 import type { LoginOutcome } from '../../src/domain/checks/serving.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import { LoginCheck } from '../../src/member/observe/login-check.js';
@@ -15,6 +22,24 @@ import { useVirtualTime } from '../support/virtual-time.js';
 useVirtualTime({ limit: 400_000 });
 
 const HANG = 10_000;
+
+it('only known signs of damage point to a rebuild', () => {
+  for (const [state, message, command] of [
+    ['XX001', 'ungültige Seite in Block 0 von Relation base/5/1259', 'rebuild'],
+    ['XX002', 'Index »pg_class_oid_index« enthält unerwartete Nullseite', 'rebuild'],
+    ['XX000', 'Relation-Mapping-Datei »global/pg_filenode.map« enthält ungültige Daten', 'rebuild'],
+    ['58P01', 'konnte Datei »base/5/1259« nicht öffnen', 'rebuild'],
+    ['58P01', 'konnte Shared-Memory-Segment »/PostgreSQL.123« nicht öffnen', 'restart'],
+    ['53100', 'could not resize shared memory segment "/PostgreSQL.123"', undefined],
+    ['58P01', 'could not open file "pg_tblspc/16400/PG_15/5/1259"', undefined],
+    ['58P01', 'could not access file "/opt/base/plugin"', undefined],
+    ['42501', 'could not open file "global/1262": Permission denied', undefined],
+    ['XX000', 'a bug', undefined],
+    ['22023', 'invalid value for parameter "TimeZone"', undefined],
+  ] as const)
+    assert.equal(/pgcm (\w+)/.exec(cureOf(withState(message, state), 'a') ?? '')?.[1], command, message);
+  for (const { wayOut } of Object.values(accessCauses)) assert.doesNotMatch(wayOut, /rebuild/);
+});
 
 it('the cause of an error does not depend on its language', () => {
   for (const [state, fields, cause] of [
@@ -29,6 +54,8 @@ it('the cause of an error does not depend on its language', () => {
     ['23505', { where: 'PL/pgSQL-Funktion on_login() Zeile 3' }, 'refused'],
     ['53200', {}, 'exhausted'],
     ['53200', { hint: 'Sie müssen möglicherweise max_locks_per_transaction erhöhen.' }, 'lock-table'],
+    ['54000', { hint: 'Halten Sie den Postmaster an und führen Sie VACUUM aus.' }, 'no-ids'],
+    ['54000', { message: 'Feldgröße überschreitet erlaubtes Maximum' }, 'faulty'],
     ['53300', {}, 'full'],
     ['57014', {}, 'lock'],
   ] as const)

@@ -4,7 +4,7 @@ import type { PostgresInspection } from '../../domain/checks/inspection.js';
 import { adviceForKept } from '../../domain/replication/lost-wal.js';
 import { checkupOf, isNative, primaryNode, reportOf, topologyOf, valueOf, type Facts } from '../observe.js';
 import { finding, notice, type Finding } from '../../domain/checks/finding.js';
-import { accessCauses } from '../../domain/checks/server-access.js';
+import { accessCauses, cureOf } from '../../domain/checks/server-access.js';
 
 /** Checks that the primary accepts commits. */
 export function commitFindings(facts: Facts): readonly Finding[] {
@@ -35,7 +35,7 @@ export function loginFindings(facts: Facts): readonly Finding[] {
     const { withoutRole = '', accessCause } = valueOf(inspection)?.postgres ?? {};
     if (accessCause === undefined) return [];
     const row = Object.entries(accessCauses).find(([cause]) => cause === accessCause)?.[1];
-    return [finding('logins-fail', name, withoutRole, row?.wayOut ?? '')];
+    return [finding('logins-fail', name, withoutRole, cureOf(withoutRole, name) ?? row?.wayOut ?? '')];
   });
 }
 

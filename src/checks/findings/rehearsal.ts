@@ -1,4 +1,5 @@
 import { BAD_DISK, isSameFailure, UNLOADED, UNSAVED, type Failure } from '../../domain/checks/rehearsal.js';
+import { cureOf } from '../../domain/checks/server-access.js';
 import { isPromotable } from '../../domain/operations/spec.js';
 import { primariesOf, valueOf, type Facts } from '../observe.js';
 import { losesMajority } from './majority.js';
@@ -77,7 +78,8 @@ export function describeFailures(failures: readonly Witnessed[]): readonly Descr
     const hosts = distinct(({ by }) => by);
     const by = first.isProxy ? `${hosts.length === 1 ? 'proxy' : 'proxies'} ${some(hosts)}` : some(hosts);
     const { kind, text, wayOut } = wordsFor(first, by, some(distinct(({ about }) => about)));
-    return [{ first, ...finding(kind, first.member || by, text, wayOut) }];
+    const cure = first.member === '' ? undefined : cureOf(first.why, first.member);
+    return [{ first, ...finding(kind, first.member || by, text, cure ?? wayOut) }];
   });
 }
 
@@ -134,7 +136,7 @@ function wordsFor(
         text: `a login to ${databases === '' ? 'this member' : `the database ${databases}`} fails: ${why}`,
         wayOut: /not currently accepting connections|pg_hba\.conf|not permitted to log in|SASL/.test(why)
           ? 'undo the change to pg_hba.conf, the role or the database that this error names'
-          : 'install or mount what is missing on this member; if its data is damaged, see: pgcm rebuild --help',
+          : 'remove the cause that this error names: for example, install or mount what is missing on this member',
       };
     case 'library':
       return {

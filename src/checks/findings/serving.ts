@@ -1,6 +1,6 @@
 import { valueOf, type Facts } from '../observe.js';
 import { diskFindings, layoutFindings } from './disks.js';
-import { accessCauses } from '../../domain/checks/server-access.js';
+import { accessCauses, cureOf } from '../../domain/checks/server-access.js';
 import { finding, type Finding } from '../../domain/checks/finding.js';
 
 /** Shows bad disks, why a primary that runs does not serve as it should, and why it has not given its role away. */
@@ -15,7 +15,7 @@ export function servingFindings({ coordination }: Pick<Facts, 'coordination'>): 
     const cause = [...disks, ...Object.values(accessCauses)].find(({ text }) => unserved.startsWith(text));
     return [
       ...disks.filter((one) => one !== cause),
-      finding('cannot-serve', name, unserved, cause?.wayOut ?? wayOut),
+      finding('cannot-serve', name, unserved, cureOf(unserved, name) ?? cause?.wayOut ?? wayOut),
     ];
   });
 }

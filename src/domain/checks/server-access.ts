@@ -72,7 +72,13 @@ export const accessCauses = {
   faulty: {
     verdict: 'serves',
     text: 'PostgreSQL cannot begin a session',
-    wayOut: `${SEE_LOG}. If a file of its data is damaged, see: pgcm rebuild --help`,
+    wayOut: `remove the cause that this error names. For details, ${SEE_LOG}`,
+  },
+  'no-ids': {
+    verdict: 'serves',
+    text: 'PostgreSQL has run out of transaction IDs, and refuses writes',
+    wayOut:
+      'no failover or restart helps, and single-user mode is not needed. End the oldest open or prepared transactions, also on the standbys, and drop the replication slots that nobody uses. Then run VACUUM in each database, without FULL or ANALYZE',
   },
   'not-accepting': { verdict: 'unknown', text: 'PostgreSQL is starting or shutting down', wayOut: SEE_LOG },
   closed: { verdict: 'unknown', text: 'pgcm has no connection to PostgreSQL', wayOut: SEE_LOG },
@@ -112,6 +118,31 @@ export function describeAccess({ cause, detail }: AccessFailure): string {
   return detail === undefined ? text : `${text}: ${detail}`;
 }
 
+/** An error with its SQLSTATE, which `cureOf` needs because no translation changes it. */
+export const withState = (message: string, sqlState: string): string => `${message} (SQLSTATE ${sqlState})`;
+
+/** Members of earlier releases report no SQLSTATE. */
+const LOST_MEMORY = /\/PostgreSQL\.\d+\b.*(SQLSTATE 58P01|No such file)/;
+
+/** PostgreSQL calls the data corrupt, or a file of the data is gone or makes no sense. Wrong permissions are no damage. */
+const DAMAGE =
+  /SQLSTATE XX00[12]|(?<![\w/])(global|base)\/\w.*SQLSTATE (XX000|58P01)|could not open critical system index/;
+
+/** Whether this error shows that PostgreSQL's files in /dev/shm are gone. Only a start creates them. */
+export const isCuredByRestart = (error: string): boolean => LOST_MEMORY.test(error);
+
+/** The cure, if this error of a member's PostgreSQL is a known sign of its cause. */
+export function cureOf(error: string, member: string): string | undefined {
+  if (isCuredByRestart(error))
+    return (
+      "PostgreSQL's files in /dev/shm were removed, and only a restart brings them back. Run: pgcm restart (with Pacemaker or Patroni, restart PostgreSQL through them). " +
+      'The usual cause is systemd-logind: set RemoveIPC=no in /etc/systemd/logind.conf'
+    );
+  return DAMAGE.test(error)
+    ? `a file of the data is damaged, so check the disk. Once ${member} is the standby of a primary without this error, copy it anew. In a native cluster, run: pgcm rebuild ${member}`
+    : undefined;
+}
+
 /** The first match counts. */
 const CAUSES_OF_STATES: readonly (readonly [RegExp, AccessCause])[] = [
   [/^57P03/, 'not-accepting'],
@@ -141,6 +172,7 @@ export function causeOfError(
   { message = '', detail = '', hint = '', where }: ErrorFields,
 ): AccessCause {
   const cause = causeOfState(sqlState);
+  if (sqlState === '54000' && /vacuum|wraparound/i.test(`${message} ${hint}`)) return 'no-ids';
   if (cause === 'exhausted' && hint.includes('max_locks_per_transaction')) return 'lock-table';
   // An unreadable file counts as a missing privilege, and a missing folder as a missing database.
   if (cause === 'refused' && /\b(global|base|pg_tblspc)\/\w/.test(`${message} ${detail}`)) return 'faulty';

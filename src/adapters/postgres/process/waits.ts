@@ -1,7 +1,12 @@
 /** Finds out from the process table why PostgreSQL owes an answer. */
 import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { causeOfError, type AccessCause, type AccessFailure } from '../../../domain/checks/server-access.js';
+import {
+  causeOfError,
+  withState,
+  type AccessCause,
+  type AccessFailure,
+} from '../../../domain/checks/server-access.js';
 import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { childrenOf, diskWaitOf, statOf } from '../../../util/effort.js';
@@ -101,7 +106,10 @@ export function failureOf(error: unknown, place: Place, backend?: number): Acces
   const origin = error instanceof PgcmError ? (error.cause ?? error) : error;
   const state = sqlState(origin);
   const detail = describeError(origin);
-  if (state !== undefined && origin instanceof Error) return { cause: causeOfError(state, origin), detail };
+  if (state !== undefined && origin instanceof Error) {
+    const cause = causeOfError(state, origin);
+    return { cause, detail: cause === 'faulty' ? withState(detail, state) : detail };
+  }
   // Without a password, the `pg` library gives up before PostgreSQL can refuse.
   return detail.startsWith('SASL: ')
     ? { cause: 'refused', detail: `pg_hba.conf asks for a password (${detail})` }

@@ -6,6 +6,7 @@ import { INSUFFICIENT_PRIVILEGE, textOf, withConnection, type Session } from '..
 import type { ServerOptions } from '../options.js';
 import { missingLibraries, type LibraryPath } from './libraries.js';
 import { tryCollations, tryDictionaries } from './text-files.js';
+import { withState } from '../../../domain/checks/server-access.js';
 import { stateOf, trialOf } from './trial.js';
 
 /**
@@ -119,9 +120,8 @@ export class DatabaseTrials {
       const [trial, state] = [trialOf(error), stateOf(error)];
       if (trial.kind !== 'failed' || state === undefined || NO_PROOF.includes(state)) return undefined;
       const { detail } = (error as Error).cause as { readonly detail?: string };
-      return [
-        { part: 'database', member, about: database, why: [trial.why, detail ?? []].flat().join('. ') },
-      ];
+      const why = [withState(trial.why, state), detail ?? []].flat().join('. ');
+      return [{ part: 'database', member, about: database, why }];
     }
   }
 }

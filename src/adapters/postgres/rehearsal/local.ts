@@ -6,6 +6,7 @@ import { missingGrants } from '../settings/privileges.js';
 import { DatabaseTrials, FURTHER_LIMIT, listDatabases, SOME } from './databases.js';
 import { missingLibraries, type LibraryPath } from './libraries.js';
 import { tryPromotion } from './promotion.js';
+import { withState } from '../../../domain/checks/server-access.js';
 import { stateOf, trialOf } from './trial.js';
 import { spanOf } from '../../../util/time/limits.js';
 
@@ -38,10 +39,11 @@ export class LocalTrials {
       );
     } catch (error) {
       signal.throwIfAborted();
-      const trial = trialOf(error);
+      const [trial, state] = [trialOf(error), stateOf(error)];
       // Other checks report a PostgreSQL that is down or hangs.
-      if (trial.kind !== 'failed' || stateOf(error) === undefined) return this.#last;
-      return { failures: [{ part: 'database', member, about: local.database, why: trial.why }], untried: 0 };
+      if (trial.kind !== 'failed' || state === undefined) return this.#last;
+      const why = withState(trial.why, state);
+      return { failures: [{ part: 'database', member, about: local.database, why }], untried: 0 };
     }
     return this.#last;
   }

@@ -232,7 +232,7 @@ export interface Server {
   /** Shows how a start, promotion, shutdown, rewind or copy advances. It may run beside any other method. */
   work(): Promise<ServerWork>;
 
-  /** Writes the dirty pages while clients still work, so that a shutdown is short. */
+  /** Writes the dirty pages while clients still work, so that a shutdown is short. A standby first replays the WAL so far. */
   checkpoint(signal: AbortSignal): Promise<void>;
 
   /** Whether the files of this member reach this WAL position. Needs no connection to PostgreSQL. */

@@ -15,7 +15,7 @@ import {
   type SeenRecord,
 } from '../domain/replication/entitlement.js';
 import type { LastKnown } from '../domain/replication/last-known.js';
-import { running, sparedBy } from '../domain/operations/operation.js';
+import { running, sparedBy, type Operation } from '../domain/operations/operation.js';
 import type { Upstream } from '../domain/server.js';
 import { memberIn, rankOf, type MemberSpec, type SyncPolicy } from '../domain/operations/spec.js';
 import type { Milliseconds } from '../domain/time.js';
@@ -50,6 +50,20 @@ export const MAX_REPAIR_DELAY: Milliseconds = 2_000;
  * enough for a restart of pgcm on the target, and short enough for the old primary to return within the pause.
  */
 const TARGET_PATIENCE: Milliseconds = 5_000;
+
+/** How long a primary that restarts in place may show no progress, before a standby takes over. */
+const RESTART_PATIENCE: Milliseconds = 15_000;
+
+/** The primary that this operation restarts in place. Its standbys may have the fault that the restart is to cure. */
+const inPlace = (operation: Operation | undefined): string | undefined =>
+  operation?.kind === 'restart' && operation.phase === 'alone' ? operation.from : undefined;
+
+/** Changes with the phase of the running operation, and whenever a restart in place advances. */
+function stageOf(known: Coordination | undefined): string {
+  const operation = running(known?.operations);
+  const report = known?.reports.find(({ name }) => name === inPlace(operation));
+  return [operation?.phase, report?.progress, report?.answer?.order].join();
+}
 
 export interface SharedStateOptions {
   readonly member: string;
@@ -86,7 +100,7 @@ export class SharedState {
   readonly #failedClaims = new Map<string, number>();
   /** The time at which this member first saw the current request to move the primary. */
   #moveSince: Milliseconds = 0;
-  /** The time at which this member first saw the current phase of the running operation. */
+  /** The time at which this member first saw the current `stageOf` the running operation. */
   #phaseSince: Milliseconds = 0;
   #remembered: Promise<void> = Promise.resolve();
 
@@ -139,12 +153,14 @@ export class SharedState {
     };
   }
 
-  /** The primary that has stopped for an upgrade, as long as it has the first chance to be promoted again. */
+  /** The primary that has stopped for an upgrade or a restart in place, as long as it has the first chance to be promoted again. */
   get returning(): string | undefined {
     const operation = running(this.#coordination?.operations);
     const primary = this.trusted?.primary ?? '';
-    const isExpected =
-      holdsClients(operation) && operation?.phase !== 'pause' && this.report(primary) !== undefined;
+    const report = this.report(primary);
+    if (inPlace(operation) === primary && report !== undefined && report.problem === undefined)
+      return monotonic() - this.#phaseSince < RESTART_PATIENCE ? primary : undefined;
+    const isExpected = holdsClients(operation) && operation?.phase !== 'pause' && report !== undefined;
     return isExpected && monotonic() - this.#phaseSince < TARGET_PATIENCE ? primary : undefined;
   }
 
@@ -265,8 +281,7 @@ export class SharedState {
       record.follow((reading) => this.see(reading), signal),
       coordination.follow((found) => {
         if (found.moves[0]?.id !== this.#coordination?.moves[0]?.id) this.#moveSince = monotonic();
-        if (running(found.operations)?.phase !== running(this.#coordination?.operations)?.phase)
-          this.#phaseSince = monotonic();
+        if (stageOf(found) !== stageOf(this.#coordination)) this.#phaseSince = monotonic();
         this.#coordination = found;
         this.waitingClients.see(found.moves[0]?.id);
         this.#notePromotions(found.reports);

@@ -54,6 +54,8 @@ export class SimulatedCluster {
   spoilt = '';
   /** These members wait for a restart because of an earlier change, or an update. */
   readonly unrelated = new Map<string, Partial<Answer>>();
+  /** What the primary reports until it has restarted. Meanwhile no standby can connect to it. */
+  unserved: string | undefined;
   rival: Operation | undefined;
   turns = 0;
   readonly actions: string[] = [];
@@ -153,6 +155,8 @@ export class SimulatedCluster {
       }
       this.actions.push(`${order.kind} ${member.name}`);
       member.stopped = 2;
+      if (isPrimary) this.unserved = undefined;
+      else if (this.unserved !== undefined) this.harms.push(`${member.name} cannot connect again`);
     }
     const difference = member.stopped > 0 ? 0 : this.#configured(member) - member.limit;
     const { proposal = this.spec } = this.#operation;
@@ -195,7 +199,8 @@ export class SimulatedCluster {
 
   #chooseRoles(): void {
     if (!this.#isUp(this.#primary)) {
-      if (this.#isUp(this.#sync)) this.#promote(this.#sync);
+      const returns = this.#operation.phase === 'alone' && this.#member(this.#primary).off === 0;
+      if (this.#isUp(this.#sync) && !returns) this.#promote(this.#sync);
       return;
     }
     const rank = (name: string): number | undefined =>
@@ -213,7 +218,16 @@ export class SimulatedCluster {
       .map(({ name, stopped, answer }) => {
         const state = stopped > 0 ? 'stopped' : name === this.#primary ? 'primary' : 'standby';
         const readers = memberIn(this.spec, name).maintenance ? 'gone' : 'welcome';
-        return { name, state, answer, readers, streams: state === 'standby', obeys: true } as MemberReport;
+        const unserved = name === this.#primary ? this.unserved : undefined;
+        return {
+          name,
+          state,
+          answer,
+          readers,
+          unserved,
+          streams: state === 'standby',
+          obeys: true,
+        } as MemberReport;
       });
     return {
       ...{ record: undefined, pause: { kind: 'none' }, trial: { kind: 'none' } },

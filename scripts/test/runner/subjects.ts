@@ -105,7 +105,7 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'operations',
-    ['native-operations(-faults)?|native-bad-page|native-size'],
+    ['native-advice|native-operations(-faults)?|native-bad-page|native-size'],
     src('cli/operations/ domain/operations/ adapters/etcd/stores/operations/ member/act/orders'),
     below('src/operations', 'plan phases runner standstill restart-'),
     below('src/operations/kinds', 'configure maintain rebuild reload restart switchover'),

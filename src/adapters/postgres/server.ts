@@ -47,6 +47,7 @@ import {
   isAlive,
   type DataProcess,
 } from './process/processes.js';
+import { checkpoint } from './preparation/restartpoint.js';
 import { promote } from './promotion/promote.js';
 import { hasWal, RecoveryWatch } from './promotion/recovery.js';
 import { replayConflicts } from './promotion/replay-conflicts.js';
@@ -236,8 +237,7 @@ export class PostgresServer implements Server {
   }
 
   async checkpoint(signal: AbortSignal): Promise<void> {
-    const { local } = this.#options;
-    await withConnection(local, local.timeout, signal, (connection) => connection.query('CHECKPOINT'));
+    await checkpoint(this.#options.local, signal);
   }
 
   hasWal(position: bigint, signal: AbortSignal): Promise<boolean> {

@@ -39,7 +39,8 @@ export type UpgradeTaskKind = (typeof upgradeTaskKinds)[number];
  * - `restart`, `restart-primary`, `rebuild`: rows of the decision table carry these out.
  * - `halt`: stop PostgreSQL, and leave it stopped while the order stands.
  * - `restart-services`: `pgcm upkeep` on this host restarts the services that run old code. The host need not be a member.
- * - `confirm`: answer once no part of an upgrade is left to do.
+ * - `confirm`: answer once no part of an upgrade is left to do. In a restart, answer after a checkpoint. Earlier releases
+ *   skip that, but would never answer an order of a new kind.
  */
 export const orderKinds = [
   'look',

@@ -12,6 +12,7 @@ import {
   begun,
 } from '../../domain/operations/operation.js';
 import { configurationOf, type Configuration, type Configurator } from '../../domain/operations/spec.js';
+import type { Server } from '../../domain/server.js';
 import { monotonic } from '../../util/time/clock.js';
 import { withLinkedSignal } from '../../util/time/deadline.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
@@ -29,6 +30,7 @@ export interface OrdersOptions {
   /** The id of the last restart or rebuild, on the local disk. Without it, a restart of pgcm would repeat the order. */
   readonly memory: { read(): Promise<string | undefined>; write(id: string): Promise<void> };
   readonly task: BackgroundTask;
+  readonly server: Pick<Server, 'checkpoint'>;
   /** Each operation begins with the order `look`, and must find the present limits of the disks in the report. */
   readonly layout?: Pick<LayoutWatch, 'look'> | undefined;
   readonly onAnswer: () => void;
@@ -54,6 +56,8 @@ export class Orders {
   readonly #problems = new LogOnce();
   #answer: Answer | undefined;
   readonly #job = new BackgroundJob();
+  readonly #checkpoint = new BackgroundJob();
+  #checkpointFor: string | undefined;
   #lastTask: Order['kind'] | undefined;
   #applied = { text: '', at: 0 };
   #obeying: { readonly id: string; readonly withdrawn: AbortController } | undefined;
@@ -128,6 +132,7 @@ export class Orders {
   /** Call this when something has changed in etcd. */
   wake(): void {
     if (this.#obeying !== undefined && this.#obeying.id !== this.#given?.id) this.#obeying.withdrawn.abort();
+    if (this.#checkpointFor !== this.#given?.id) void this.#checkpoint.end();
     void this.#options.task.keepOnly(this.#given?.id);
     this.#warnIfUnknown();
   }
@@ -189,7 +194,7 @@ export class Orders {
 
   /** Cancels the background work. Call this before any other operation on PostgreSQL. */
   async end(): Promise<void> {
-    await this.#job.end();
+    await Promise.all([this.#job.end(), this.#checkpoint.end()]);
   }
 
   /** Answers at once for a member that is about to copy its data, and would otherwise be silent for hours. */
@@ -209,6 +214,10 @@ export class Orders {
       this.#answer = { ...PLAIN, order: order.id, ...result };
       onAnswer();
     };
+    if (order.kind === 'confirm' && operation.kind === 'restart') {
+      this.#startCheckpoint(order.id, () => answer({ problem: '' }));
+      return;
+    }
     const kind = [...taskKinds, ...upgradeTaskKinds].find((one) => one === order.kind);
     const isConfirmed = order.kind === 'confirm' && upgrade === undefined && !task.isRunning;
     if (order.kind === 'halt' || isConfirmed) answer({ problem: '' });
@@ -217,6 +226,23 @@ export class Orders {
     if (kind === undefined || task.isRunning) return;
     this.#lastTask = kind;
     task.start(order.id, kind, operation, answer);
+  }
+
+  /** A checkpoint that fails or stands still only makes the restart longer. */
+  #startCheckpoint(order: string, onDone: () => void): void {
+    const { server, log } = this.#options;
+    if (this.#checkpoint.isRunning) return;
+    this.#checkpointFor = order;
+    this.#checkpoint.start(
+      (signal) =>
+        server.checkpoint(signal).catch((error: unknown) => {
+          const text = 'the checkpoint has failed, and the restart goes on without it';
+          if (!signal.aborted) log.warn(events.nativeError, { error: describeError(error) }, text);
+        }),
+      (_, wasAborted) => {
+        if (!wasAborted) onDone();
+      },
+    );
   }
 
   #isAsked(): boolean {

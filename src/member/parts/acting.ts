@@ -30,7 +30,16 @@ export function actingParts({ options, member, shared, news, log, isNative }: Co
   const task = new BackgroundTask({ backups: options.backups.local, upgrading, onJob: news.job.tell });
   const layout = isNative ? new LayoutWatch(options.disks, news.limits.tell) : undefined;
   const orders = isNative
-    ? new Orders({ ...operations, task, layout, member, shared, log, onAnswer: news.decisionDue.tell })
+    ? new Orders({
+        ...operations,
+        task,
+        server,
+        layout,
+        member,
+        shared,
+        log,
+        onAnswer: news.decisionDue.tell,
+      })
     : undefined;
   const chronicle = isNative ? new Chronicle(operations.journal, log) : undefined;
   const changes = new Latest(undefined);

@@ -1,3 +1,5 @@
+import { accessCauses, isCuredByRestart } from '../../domain/checks/server-access.js';
+import { isShutOut } from '../../domain/checks/serving.js';
 import { THEN } from '../../domain/operations/operation.js';
 import { isPromotable, memberIn, withWorking } from '../../domain/operations/spec.js';
 import { describeChanges } from '../../domain/operations/spec-changes.js';
@@ -6,7 +8,7 @@ import { moveNote, stopEffect, SWITCHOVER_EFFECT } from '../phases.js';
 import { untilMoved, untilSpared, untilTried } from '../phases.js';
 import { leftOut, type WorldOf } from '../planning.js';
 import { active, answerOf, end, named, orders, present, refuseAbsent, reportOf } from '../planning.js';
-import { step, streams, successors, waitAtMost, type Next, type Planner } from '../planning.js';
+import { step, streams, successors, wait, waitAtMost, type Next, type Planner } from '../planning.js';
 import {
   lowersLimits,
   needingRestart,
@@ -24,7 +26,10 @@ const ABSENCE_LIMIT: Milliseconds = 120_000;
 
 const ALONE_EFFECT = 'Running statements fail, and new ones wait';
 
-/** `pgcm restart`: the standbys one at a time, and then a switchover, which restarts the old primary. */
+/**
+ * `pgcm restart`: the standbys one at a time, and then a switchover, which restarts the old primary. A primary that admits
+ * nobody goes first and in place, because no standby could connect to it again.
+ */
 export const restart: Planner<'restart'> = {
   begin(world) {
     const { operation, primary, spec } = world;
@@ -37,7 +42,11 @@ export const restart: Planner<'restart'> = {
     }
     const refusal = refuseAbsent(world, scope(world));
     if (refusal !== undefined) return refusal;
-    const up = present(world).filter((name) => name === primary || streams(world, name));
+    const isFirst = goesFirst(world, scope(world));
+    const up = present(world).filter(
+      (name) =>
+        name === primary || streams(world, name) || (isFirst && reportOf(world, name)?.state === 'standby'),
+    );
     const down = scope(world).filter((name) => !up.includes(name));
     if (down.length > 0 && !world.operation.isForced) {
       const advice = 'See: pgcm status. To leave the member out, add --force';
@@ -47,13 +56,13 @@ export const restart: Planner<'restart'> = {
     const todo = inOrder(world, scope(world)).filter((name) => wanted.includes(name));
     if (todo.length + hostsToRestart(world).length === 0)
       return end('done', `no member needs a restart${leftOut(down)}`);
-    const unsafe = refuseObstacles(world, todo);
+    const unsafe = refuseShutOut(world, todo) ?? refuseObstacles(world, todo);
     if (unsafe !== undefined) return unsafe;
-    if (todo.includes(primary) && isAlone(world) && !world.operation.isForced) {
+    if (todo.includes(primary) && isAlone(world) && !isFirst && !world.operation.isForced) {
       const advice = `See: pgcm status. To restart ${primary} in place, add --force. ${ALONE_EFFECT}`;
       return end('refused', `no standby can take over from ${primary}. ${advice}`);
     }
-    if (todo.includes(primary) && !isAlone(world)) {
+    if (todo.includes(primary) && !isAlone(world) && !isFirst) {
       // Nothing that this operation does brings back a member that is left out.
       const trial = untilTried(world, down.length > 0 ? todo : ['', ...todo]);
       if (trial !== undefined) return trial;
@@ -71,8 +80,9 @@ export const restart: Planner<'restart'> = {
         untilAllRun(world) ?? step(world, 'verify', '', { orders: orders(world, 'look', present(world)) })
       );
     }
-    if (member !== world.primary) return step(world, 'spare', '', { spared: member });
-    if (!isAlone(world) || !world.operation.isForced)
+    if (member !== world.primary)
+      return step(world, 'spare', '', { spared: member, orders: orders(world, 'confirm', [world.primary]) });
+    if (!goesFirst(world, [member]) && (!isAlone(world) || !world.operation.isForced))
       return step(world, 'move', '', { from: member, to: '', failure: '' });
     return step(world, 'alone', `restarting ${member}. ${ALONE_EFFECT}`, {
       from: member,
@@ -84,9 +94,14 @@ export const restart: Planner<'restart'> = {
   spare(world) {
     const { spared } = world.operation;
     if (spared === world.primary) return step(world, 'next', '', { spared: '' });
+    if (goesFirst(world, world.operation.todo)) return step(world, 'next', '', { spared: '' });
     if (!streams(world, spared)) return waitFor(world, spared, `is back, and streams from ${world.primary}`);
     const text = `restarting ${spared}. ${stopEffect(world, spared)}`;
-    return untilSpared(world) ?? step(world, 'standby', text, { orders: orders(world, 'restart', [spared]) });
+    return (
+      untilCheckpointed(world) ??
+      untilSpared(world) ??
+      step(world, 'standby', text, { orders: orders(world, 'restart', [spared]) })
+    );
   },
 
   standby(world) {
@@ -109,8 +124,9 @@ export const restart: Planner<'restart'> = {
 
   alone(world) {
     const { from } = world.operation;
-    if (answerOf(world, from) === undefined) return waitFor(world, from, 'has stopped');
-    return untilBack(world, from);
+    if (answerOf(world, from) !== undefined) return untilBack(world, from);
+    // After a failover, the member is a standby, and would ignore its order.
+    return from === world.primary ? waitFor(world, from, 'has stopped') : step(world, 'next', '');
   },
 
   verify(world) {
@@ -152,16 +168,66 @@ function refuseObstacles(world: WorldOf<'restart'>, todo: readonly string[]): Ne
 
 const isAlone = (world: WorldOf<'restart'>): boolean => successors(world).length === 0;
 
+/** Why no standby can open a new connection to the primary. Undefined if one can. */
+function whyShutOut(world: WorldOf<'restart'>): string | undefined {
+  const { unserved } = reportOf(world, world.primary) ?? {};
+  const witnesses = world.reports.flatMap(({ name, admission }) =>
+    admission?.timeline === world.timeline ? { name, ...admission } : [],
+  );
+  const { faulty, exhausted } = accessCauses;
+  const failsLogins = [faulty, exhausted].some(({ text }) => unserved?.startsWith(text));
+  return failsLogins || isShutOut(witnesses) ? unserved : undefined;
+}
+
+/** Open sessions may be all that still works. So without --force, pgcm ends them only if that is known to help. */
+function goesFirst(world: WorldOf<'restart'>, todo: readonly string[]): boolean {
+  const why = whyShutOut(world);
+  if (why === undefined || !todo.includes(world.primary)) return false;
+  return world.operation.isForced || isCuredByRestart(why);
+}
+
+function refuseShutOut(world: WorldOf<'restart'>, todo: readonly string[]): Next | undefined {
+  const { primary, operation } = world;
+  const why = whyShutOut(world);
+  const standbys = todo.filter((name) => name !== primary);
+  if (why === undefined || standbys.length === 0 || operation.isForced || goesFirst(world, todo))
+    return undefined;
+  const advice = isCuredByRestart(why)
+    ? 'To restart the primary first, run: pgcm restart'
+    : `See: pgcm status. To restart ${primary} first and in place, run: pgcm restart --force`;
+  return end(
+    'refused',
+    `after a restart, ${named(standbys)} could not connect again to ${primary}: ${why}. ${advice}. ${ALONE_EFFECT}`,
+  );
+}
+
+/**
+ * A standby starts its replay at its last restartpoint. So the primary makes a checkpoint, and the standby then makes a
+ * restartpoint from it. Each answers in any case, at the latest when its work stands still.
+ */
+function untilCheckpointed(world: WorldOf<'restart'>): Next | undefined {
+  const { primary, operation } = world;
+  const member = operation.orders[0]?.member;
+  if (member === undefined) return undefined;
+  if (answerOf(world, member) === undefined && [primary, operation.spared].includes(member))
+    return wait(`${member} has made a checkpoint`, [member]);
+  return member === operation.spared
+    ? undefined
+    : step(world, 'spare', '', { orders: orders(world, 'confirm', [operation.spared]) });
+}
+
 /** The member that matters least tries the new settings first. */
-function inOrder({ primary, entitled }: WorldOf<'restart'>, members: readonly string[]): readonly string[] {
-  const weight = (name: string): number => (name === primary ? 2 : entitled.includes(name) ? 1 : 0);
+function inOrder(world: WorldOf<'restart'>, members: readonly string[]): readonly string[] {
+  const { primary, entitled } = world;
+  const ofPrimary = goesFirst(world, members) ? -1 : 2;
+  const weight = (name: string): number => (name === primary ? ofPrimary : entitled.includes(name) ? 1 : 0);
   return [...members].sort((a, b) => weight(a) - weight(b));
 }
 
 function describe(world: WorldOf<'restart'>, todo: readonly string[]): string {
   const lines = todo.map((name) => {
     if (name !== world.primary) return `restart ${name}. ${stopEffect(world, name)}`;
-    if (isAlone(world)) return `restart ${name} in place. ${ALONE_EFFECT}`;
+    if (isAlone(world) || goesFirst(world, todo)) return `restart ${name} in place. ${ALONE_EFFECT}`;
     return `move the primary away from ${name}, which restarts it. ${SWITCHOVER_EFFECT}`;
   });
   if (todo.includes(world.primary) && lowersLimits(world) && !isAlone(world)) {
@@ -190,6 +256,7 @@ function waitFor(world: WorldOf<'restart'>, member: string, what: string): Next 
 function untilBack(world: WorldOf<'restart'>, member: string): Next {
   if (member === world.primary) return done(world, member);
   if (streams(world, member)) return untilRehearsed(world, member) ?? done(world, member);
+  if (goesFirst(world, world.operation.todo)) return done(world, member);
   return failedStart(world, member) ?? waitFor(world, member, 'streams again');
 }
 

@@ -31,7 +31,13 @@ export function firstAnswers(status: ClusterStatus): FirstAnswers {
     ({ syncState, online }) => online !== false && (syncState === 'sync' || syncState === 'quorum'),
   );
 
+  // pgcm has stopped the primary on purpose, and nothing else is amiss.
+  const isOutage =
+    serious.some((one) => ['no-primary', 'nobody-entitled'].includes(one.kind) && isDueToPlannedWork(one)) &&
+    serious.every((one) => one.level === 'note' || isDueToPlannedWork(one));
+
   function writes(): string {
+    if (isOutage) return 'stopped on purpose, for the running job';
     if (harming('writes') === 'no-primary' && mayServeUnseen(members))
       return 'not known: pgcm sees no primary, but a standby still streams';
     if (harming('writes')) return `clients cannot write (${harming('writes')})`;
@@ -44,6 +50,7 @@ export function firstAnswers(status: ClusterStatus): FirstAnswers {
 
   function data(): string {
     if (harming('data')) return `at risk (${harming('data')})`;
+    if (isOutage) return 'the running job looks after it';
     if (serious.some(({ kind }) => kind === 'nobody-entitled'))
       return 'at risk: no running member has every commit';
     if (primary === undefined) return 'not known';
@@ -56,6 +63,7 @@ export function firstAnswers(status: ClusterStatus): FirstAnswers {
   const blocker = harming('failover') || (losesMajority ? 'etcd would lose its majority' : '');
 
   function failover(): string {
+    if (isOutage) return 'none is due while the job runs';
     if (blocker !== '') return `would not work (${blocker})`;
     if (primary === undefined) return harming('writes') ? 'has not happened' : 'not known';
     const isAway = (one: JudgedFinding): boolean =>

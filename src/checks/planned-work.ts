@@ -4,6 +4,18 @@ import type { Finding } from '../domain/checks/finding.js';
 import type { Coordination } from '../domain/cluster/coordination.js';
 import { running, stuckOn, type Order } from '../domain/operations/operation.js';
 
+/** The phases of a major upgrade in which clients are paused, and the members stop and start. */
+const PAUSED_PHASES: readonly string[] = ['pause', 'convert', 'start', 'warm', 'resume'];
+
+function isUpgradePause({ operations }: Partial<Coordination>): boolean {
+  const operation = running(operations);
+  return (
+    operation?.kind === 'upgrade' &&
+    stuckOn(operation) === undefined &&
+    PAUSED_PHASES.includes(operation.phase)
+  );
+}
+
 /** Tells the findings that planned work explains. They stay in the status, but alert nobody. */
 export function plannedIn(known: Partial<Coordination>): (found: Finding) => boolean {
   const { members = [], reports = [], spec, turn } = known;
@@ -15,13 +27,13 @@ export function plannedIn(known: Partial<Coordination>): (found: Finding) => boo
     ...(spec?.members ?? []).flatMap(({ name, maintenance }) => (maintenance ? name : [])),
     ...ordered('restart', 'restart-services', 'rebuild'),
     // A new member copies the data. A standby that replays instead of streaming could do so for ever.
-    ...reports.flatMap(({ name, state, progress }) =>
-      progress === undefined || state === 'standby' ? [] : name,
+    ...reports.flatMap(({ name, state, progress, step }) =>
+      (progress === undefined && step?.advances !== true) || state === 'standby' ? [] : name,
     ),
     ...(turn === undefined ? [] : [turn.host]),
   ];
   const hosts = hostsOf({ subject: away.join(', ') });
-  const isOutage = ordered('halt', 'swap', 'convert', 'restart-primary').length > 0;
+  const isOutage = ordered('halt', 'swap', 'convert', 'restart-primary').length > 0 || isUpgradePause(known);
   const hasNoStandby = away.length > 0 && members.filter(({ name }) => !away.includes(name)).length < 2;
   return (found) => {
     if (rowOf(found.kind).planned !== true) return false;

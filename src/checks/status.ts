@@ -40,6 +40,7 @@ import { adviceAfterReturn, describeLostCommits, type LostCommits } from '../dom
 import { finding, notice, type Finding } from '../domain/checks/finding.js';
 import { losesMajority } from './findings/majority.js';
 import { plannedIn } from './planned-work.js';
+import { doingText, duringRepairs, isUnderRepair } from './repairs.js';
 
 /** The result of `pgcm status`. If a field is undefined, its value is not known. */
 export interface ClusterStatus extends HealthVerdict {
@@ -61,7 +62,13 @@ export interface ClusterStatus extends HealthVerdict {
   /** The members that may be promoted. Undefined if the entitlement record is missing or unreadable. */
   readonly entitled: readonly string[] | undefined;
   /** What pgcm is currently doing or waiting for on each member. Only native clusters report this. */
-  readonly doing: readonly { readonly member: string; readonly text: string }[];
+  readonly doing: readonly {
+    readonly member: string;
+    readonly text: string;
+    /** The step of a copy, rewind or replay, with its progress. */
+    readonly step?: string | undefined;
+    readonly isRepaired?: boolean | undefined;
+  }[];
   /** Undefined unless pgcm makes backups. */
   readonly backups: BackupPicture | undefined;
   readonly obstacles: readonly Finding[];
@@ -200,7 +207,10 @@ export async function clusterStatus(
     }),
   ];
   return {
-    ...judge(duringMove(all, move, sources.isNativeHost === true), plannedIn(known)),
+    ...judge(
+      duringMove(duringRepairs(all, known.reports), move, sources.isNativeHost === true),
+      plannedIn(known),
+    ),
     takenAt: now().toISOString(),
     losesMajority: losesMajority(facts),
     backups: backups.picture,
@@ -215,13 +225,14 @@ export async function clusterStatus(
     request: request.kind === 'answer' ? (request.value ?? 'none') : undefined,
     moves: movesOf(facts),
     entitled: entitlement?.kind === 'record' ? [...entitlement.record.entitled.keys()].sort() : undefined,
-    doing: known.reports.map(({ name, doing, progress, primaryOf }) => ({
-      member: name,
+    doing: known.reports.map((report) => ({
+      member: report.name,
+      ...(report.step && { step: report.step.text, isRepaired: isUnderRepair(report) }),
       // The report of a lost primary stays for some seconds, and would read like a second primary.
       text:
-        primaryOf > 0 && primaryOf < timeline
+        report.primaryOf > 0 && report.primaryOf < timeline
           ? 'this member was the primary, and has not reported since'
-          : `${doing}${progress === undefined ? '' : ` (${progress})`}`,
+          : doingText(report),
     })),
     obstacles: obstaclesOf(facts),
     certificates,

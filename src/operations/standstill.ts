@@ -26,7 +26,8 @@ export class StandstillWatch {
     // These waits end by themselves within minutes.
     if (orders.some((order) => QUICK.includes(order.kind))) return undefined;
     const jobs = awaited.map((name) => reportOf(world, name)?.job).filter((job) => job?.kind === 'restore');
-    const signs = JSON.stringify([id, steps.length, waitsFor, jobs]);
+    // The detail of a job changes with the time alone.
+    const signs = JSON.stringify([id, steps.length, waitsFor, jobs.map((job) => [job?.step, job?.percent])]);
     if (signs !== this.#last.signs) this.#last = { signs, since: monotonic() };
     const still = Math.min(
       monotonic() - this.#last.since,

@@ -66,7 +66,7 @@ class Site {
     const { status, stdout, stderr } = await this.cluster.playground.exec(host, command, {
       timeoutMs: 300_000,
     });
-    const said = (stdout + stderr).replace(/^(\{|.*\[[#.]{20}\]).*\n/gm, '');
+    const said = (stdout + stderr).replace(/^(\{|.*: \d+ (% \(|s so far)).*\n/gm, '');
     if (words[0] !== 'status') this.story.push(`${host}: pgcm ${words.join(' ')}: ${status}\n${said}`);
     return [status, said];
   }

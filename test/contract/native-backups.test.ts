@@ -80,7 +80,7 @@ describe('backups of a native cluster', () => {
     const backup = site.pgcm(0, 'backup', 'now', '--full');
     await eventually(async () => (await site.cluster.report(old))?.job !== undefined, { limit: 30_000 });
     process.kill(old.postmaster, 'SIGQUIT');
-    assert.match(await backup, /\[[#.]{20}\] \d+ %[^]*Done: the backup \S+F took/);
+    assert.match(await backup, /pg0\d: [a-z ]+: \d+ (% \(|s so far)[^]*Done: the backup \S+F took/);
     const state = await site.state();
     assert.deepEqual([state?.backups.length, state?.last?.member], [2, (await site.cluster.primary()).name]);
     marks.push(await site.mark());

@@ -24,6 +24,8 @@ import { statePath } from '../../util/files/state-paths.js';
 import { SESSION_OPTIONS } from '../../domain/routing/session-settings.js';
 import { retry } from '../../util/time/retry.js';
 import { ifExists } from '../../util/files/if-exists.js';
+import type { Amount } from '../../util/tasks/progress.js';
+import { changedFiles, fileLog, type Workload } from './file-counts.js';
 
 const STANZA = '--stanza=pgcm';
 export const BACKUP_FOLDER = 'backup/pgcm';
@@ -79,7 +81,7 @@ const PLACE_OPTION = /^path$|-(bucket|container|account|endpoint)$/;
 /** A file of pgcm's own, such as a test file. Nothing else is deleted without a permit. */
 export type OwnFileName = `pgcm-${string}`;
 
-export type OnPercent = (percent: number) => void;
+export type OnAmount = (amount: Amount) => void;
 
 /** Runs pgBackRest. Its secrets are only in its configuration file, which only the owner can read. */
 export class PgBackRest {
@@ -223,10 +225,20 @@ export class PgBackRest {
     });
   }
 
-  /** @param zone the value of TZ, from which pgBackRest makes the label */
-  async backUp(isFull: boolean, zone: string, onPercent: OnPercent, signal: AbortSignal): Promise<void> {
+  /**
+   * @param zone the value of TZ, from which pgBackRest makes the label
+   * @param fullAt when the last full backup began. Only the progress depends on it
+   */
+  async backUp(
+    isFull: boolean,
+    zone: string,
+    onAmount: OnAmount,
+    signal: AbortSignal,
+    fullAt = 0,
+  ): Promise<void> {
+    const expected = await changedFiles(this.#options.dataDirectory, isFull ? 0 : fullAt, signal);
     const args = ['backup', `--type=${isFull ? 'full' : 'diff'}`, '--no-expire-auto', ...UNREADABLE];
-    await this.#runLong('make a backup', args, '', onPercent, signal, { TZ: zone });
+    await this.#runLong('make a backup', args, '', fileLog(expected, onAmount), signal, { TZ: zone });
   }
 
   /** Deletes what the permit names, and what an interrupted backup or expiry has left. */
@@ -257,7 +269,7 @@ export class PgBackRest {
       places,
       isDelta = false,
     }: { readonly data: string; readonly places: readonly string[]; readonly isDelta?: boolean },
-    onPercent: OnPercent,
+    onAmount: OnAmount,
     signal: AbortSignal,
   ): Promise<void> {
     const args = [
@@ -268,16 +280,33 @@ export class PgBackRest {
       '--target-timeline=current',
     ];
     let [reached, attempts] = [0, 0];
-    const note: OnPercent = (percent) => {
-      reached = Math.max(reached, percent);
-      onPercent(percent);
+    // A restore must not fail for the sake of its progress.
+    const expected = await this.#workload(label, signal).catch(() => ({ files: 0, bytes: 0 }));
+    const note: OnAmount = (amount) => {
+      reached = Math.max(reached, amount.files?.done ?? 0);
+      onAmount(amount);
     };
     const attempt = (): Promise<void> => {
       // With --delta, pgBackRest keeps the files whose checksums are right.
       const all = [...args, ...places, ...(attempts++ > 0 || isDelta ? ['--delta'] : [])];
-      return this.#runLong(`restore the backup ${label}`, all, data, note, signal);
+      return this.#runLong(`restore the backup ${label}`, all, data, fileLog(expected, note), signal);
     };
     await despiteOutages(attempt, signal, () => reached);
+  }
+
+  async #workload(label: string, signal: AbortSignal): Promise<Workload> {
+    let [files, bytes] = [0, 0];
+    const onLine = (line: string): void => {
+      const size = /^pg_(?:data|tblspc)\/.*[{,]"size":(\d+)/.exec(line)?.[1];
+      if (size !== undefined) [files, bytes] = [files + 1, bytes + Number(size)];
+    };
+    await this.#readManifest(label, onLine, signal);
+    return { files, bytes };
+  }
+
+  async #readManifest(label: string, onLine: (line: string) => void, signal: AbortSignal): Promise<void> {
+    const args = ['repo-get', `${BACKUP_FOLDER}/${label}/backup.manifest`];
+    await this.#run('read the repository', args, { signal, timeout: WHILE_ADVANCING, onLine });
   }
 
   /** Copies a WAL file from the archive. @param data a data directory of the same system */
@@ -301,8 +330,7 @@ export class PgBackRest {
       const [, oid, size] = (/^pg_tblspc\/(\d+)\/.*[{,]"size":(\d+)/.exec(line) ?? []).map(Number);
       if (oid !== undefined) sizes.set(oid, (sizes.get(oid) ?? 0) + (size ?? 0));
     };
-    const manifest = ['repo-get', `backup/pgcm/${label}/backup.manifest`];
-    await this.#run('read the repository', manifest, { signal, timeout: WHILE_ADVANCING, onLine });
+    await this.#readManifest(label, onLine, signal);
     return found.map(({ oid, destination }) => ({
       part: `pg_tblspc/${oid}`,
       location: destination,
@@ -314,15 +342,14 @@ export class PgBackRest {
     what: string,
     args: readonly string[],
     data: string,
-    onPercent: OnPercent,
+    onLog: (text: string) => void,
     signal: AbortSignal,
     environment: Readonly<Record<string, string>> = {},
   ): Promise<void> {
     let logged = 0;
     const onError = (text: string): void => {
       logged += text.length;
-      const percent = [...text.matchAll(/, (\d+)(?:\.\d+)?%\)/g)].at(-1)?.[1];
-      if (percent !== undefined) onPercent(Number(percent));
+      onLog(text);
     };
     // A backup logs each file that it has stored. CPU time proves nothing: some versions can spin forever in an upload.
     const whileLogging = { advancing: { stall: BACKUP_STALL, gauge: (): number => logged } };

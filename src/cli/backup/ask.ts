@@ -1,14 +1,15 @@
 import { randomBytes } from 'node:crypto';
-import type { BackupNews, BackupRequest, Job } from '../../domain/backup/backup.js';
+import type { BackupNews, BackupRequest } from '../../domain/backup/backup.js';
 import { mustYield, newsOf, openRequest } from '../../domain/backup/backup-schedule.js';
-import type { Coordination } from '../../domain/cluster/coordination.js';
+import type { Coordination, MemberReport } from '../../domain/cluster/coordination.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { EtcdBackupStore } from '../../adapters/etcd/stores/operations/backup-store.js';
 import { monotonic } from '../../util/time/clock.js';
 import { Latest } from '../../util/tasks/latest.js';
 import { requester, type Context, type Opened } from '../operations/request.js';
-import { progressBar } from '../operations/watch.js';
+import { progressLine } from '../../util/tasks/progress.js';
 import { coordinationStore } from '../../daemons/parts.js';
+import { oneLine } from '../../domain/one-line.js';
 
 const answered: Readonly<Record<BackupRequest['kind'], (news: BackupNews) => string | undefined>> = {
   backup: ({ state }) => state?.last?.request,
@@ -16,15 +17,12 @@ const answered: Readonly<Record<BackupRequest['kind'], (news: BackupNews) => str
   archive: ({ state }) => state?.flushed,
 };
 
-export const jobLine = (member: string, { step, percent }: Job): string =>
-  `${progressBar(percent)} ${member}: ${step}`;
-
 /**
  * Asks the cluster for a backup or the like, and shows the progress. The work goes on without this command.
  * @returns the news with the answer, or undefined after `limit`
  */
 export async function ask(
-  { config, log, signal, stdout, stderr }: Context,
+  context: Context,
   { etcd, known }: Opened,
   { kind, isFull }: Pick<BackupRequest, 'kind' | 'isFull'>,
   limit: Milliseconds = Infinity,
@@ -33,22 +31,43 @@ export async function ask(
     openRequest(news, kind, answered[kind](news));
   const id = randomBytes(4).toString('hex');
   const wantsFull = isFull || pending(newsOf(known))?.isFull === true;
-  await new EtcdBackupStore(etcd).request({ kind, id, isFull: wantsFull, by: requester() }, signal);
+  await new EtcdBackupStore(etcd).request({ kind, id, isFull: wantsFull, by: requester() }, context.signal);
+  const found = await watchJobs(context, etcd, kind !== 'archive', limit, (latest) => {
+    const news = newsOf(latest);
+    const open = pending(news);
+    // A later request may have replaced this one. Its answer serves both.
+    if (open === undefined && answered[kind](news) !== answered[kind](newsOf(known))) return undefined;
+    return kind === 'archive' ? [] : [queueLine(latest, kind, open?.id), lineOf(latest, kind)];
+  });
+  return found && newsOf(found);
+}
+
+/**
+ * Prints each of the lines whenever it changes.
+ * @param linesOf returns undefined when the wait is over
+ * @returns the state at that time, or undefined after `limit`
+ */
+export async function watchJobs(
+  { config, log, signal, stdout, stderr }: Context,
+  etcd: Opened['etcd'],
+  isLong: boolean,
+  limit: Milliseconds,
+  linesOf: (known: Coordination) => readonly string[] | undefined,
+): Promise<Coordination | undefined> {
   const [latest, ended] = [new Latest<Coordination | undefined>(undefined), new AbortController()];
   const following = coordinationStore(etcd, config, log).follow((found) => latest.set(found), ended.signal);
   try {
     const end = monotonic() + limit;
-    for (let shown = ''; !signal.aborted; await latest.changed(1_000, signal)) {
+    for (const shown: string[] = []; !signal.aborted; await latest.changed(1_000, signal)) {
       if (monotonic() > end) return undefined;
       if (latest.value === undefined) continue;
-      const news = newsOf(latest.value);
-      // A later request may have replaced this one. Its answer serves both.
-      if (pending(news) === undefined && answered[kind](news) !== answered[kind](newsOf(known))) return news;
-      const line = kind === 'archive' ? '' : lineOf(latest.value, kind);
-      if (line !== shown && line !== '') (config.json ? stderr : stdout).write(`  ${line}\n`);
-      shown = line || shown;
+      const lines = linesOf(latest.value);
+      if (lines === undefined) return latest.value;
+      for (const [at, line] of lines.entries())
+        if (line !== '' && line !== shown[at])
+          (config.json ? stderr : stdout).write(`  ${oneLine((shown[at] = line))}\n`);
     }
-    if (kind !== 'archive') stderr.write('The work goes on. For its result, run: pgcm backup list\n');
+    if (isLong) stderr.write('The work goes on. For its result, run: pgcm backup list\n');
     throw signal.reason;
   } finally {
     ended.abort();
@@ -56,14 +75,40 @@ export async function ask(
   }
 }
 
-function lineOf(known: Coordination, kind: BackupRequest['kind']): string {
-  const { name = '', job } = known.reports.find((one) => one.job?.kind === kind) ?? {};
+const NOUNS = { backup: 'backup', verify: 'verification' } as const;
+
+/** The job of this kind. Otherwise one that occupies the member which would run it: a member runs one at a time. */
+function jobFor(known: Coordination, kind: keyof typeof NOUNS): MemberReport | undefined {
+  const primary = known.reports.find(({ primaryOf }) => primaryOf > 0)?.name ?? '';
+  const runs = (one: MemberReport): boolean => one.job?.kind === 'backup' || one.job?.kind === 'verify';
+  // Only in a cluster without a standby does one member do both.
+  const isAlone = known.reports.every(({ state }) => state !== 'standby');
+  return (
+    known.reports.find(({ job }) => job?.kind === kind) ??
+    known.reports.find((one) => runs(one) && one.name === primary && (kind === 'backup' || isAlone))
+  );
+}
+
+/** A job that began before the request may lack the newest commits, so it does not answer it. */
+export function queueLine(
+  known: Coordination,
+  kind: keyof typeof NOUNS,
+  request: string | undefined,
+): string {
+  const { name = '', job } = jobFor(known, kind) ?? {};
+  if (job === undefined || request === undefined) return '';
+  if (job.kind === kind && (job.request ?? request) === request) return '';
+  const running = NOUNS[job.kind === 'backup' ? 'backup' : 'verify'];
+  return `waiting for the ${running} that already runs on ${name}. Your ${NOUNS[kind]} begins after it`;
+}
+
+export function lineOf(known: Coordination, kind: keyof typeof NOUNS): string {
+  const { name = '', job } = jobFor(known, kind) ?? {};
   // A backup waits long for its WAL, so say what holds that up.
   const problem = newsOf(known).state?.problem ?? '';
   if (job !== undefined)
-    return jobLine(name, job) + (problem && `. The repository has a problem: ${problem}`);
+    return `${name}: ${progressLine(job)}${problem && `. The repository has a problem: ${problem}`}`;
   if (mustYield(known)) return 'waiting until an operation, a switchover or maintenance has ended';
-  return known.reports.some(({ primaryOf }) => primaryOf > 0)
-    ? ''
-    : 'waiting until the cluster has a primary';
+  if (!known.reports.some(({ primaryOf }) => primaryOf > 0)) return 'waiting until the cluster has a primary';
+  return problem && `The repository has a problem: ${problem}`;
 }

@@ -8,7 +8,8 @@ import { unfinished, proposalIn } from '../../domain/operations/operation.js';
 import { EMPTY_SPEC, without, type Spec } from '../../domain/operations/spec.js';
 import { currentSecrets } from '../../setup/follow-version.js';
 import { System } from '../../setup/system.js';
-import { ask } from './ask.js';
+import { ask, lineOf, watchJobs } from './ask.js';
+import { outstandingJob } from './wait.js';
 import { kitText } from './kit.js';
 import { listJson, listText } from './list.js';
 import { scheduleOf } from './policy.js';
@@ -31,7 +32,7 @@ interface Given extends Opened {
   readonly spec: Spec;
 }
 
-const actions = { setup, now, list, verify, kit, off } as const;
+const actions = { setup, now, list, verify, wait, kit, off } as const;
 
 export const run: Command<'backup'> = (context) => unlessRefused(context, backup(context));
 
@@ -47,7 +48,7 @@ async function backup(context: CommandContext<'backup'>): Promise<number> {
     [0, name === 'setup' ? 1 : 0],
     `pgcm backup ${name}${name === 'setup' ? ' [LOCATION]' : ''}`,
   );
-  if (name !== 'list') await requireOperator(context.config);
+  if (name !== 'list' && name !== 'wait') await requireOperator(context.config);
   return withCluster(context, 'backup', (opened) =>
     actions[name as keyof typeof actions]({
       ...opened,
@@ -174,6 +175,24 @@ async function verify(given: Given): Promise<number> {
   const last = (await ask(context, given, { kind: 'verify', isFull: false }))?.verified?.last;
   const what = `${last?.member ?? ''} has restored the backup ${last?.label ?? ''}, replayed the WAL and checked the data`;
   return done(given, `${what} in ${Math.ceil((last?.elapsed ?? 0) / 1_000)} s`, last?.problem ?? '');
+}
+
+/** Asks for nothing, so it does not repeat what the schedule has begun. */
+async function wait(given: Given): Promise<number> {
+  const { context, etcd, spec } = given;
+  policyOf(spec);
+  if (context.config['dry-run'])
+    return done(given, 'pgcm would wait for the backup and the verification that are due', '');
+  const known = await watchJobs(context, etcd, true, Infinity, (latest) => {
+    const kind = outstandingJob(latest, Date.now());
+    return kind && [lineOf(latest, kind)];
+  });
+  const { state, verified } = newsOf(known ?? {});
+  const [newest, test] = [state?.backups.at(-1), verified?.last];
+  const problem =
+    state?.last?.problem || test?.problem || (newest ? '' : 'there is no backup. Run: pgcm backup now');
+  const tested = test === undefined ? '' : `, and the backup ${test.label} has passed a verification`;
+  return done(given, `the newest backup is ${newest?.label ?? ''}${tested}`, problem);
 }
 
 function done({ context: { config, stdout } }: Given, message: string, problem: string): number {

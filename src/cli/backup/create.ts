@@ -3,7 +3,7 @@ import type { ConfigOf } from '../../config/options.js';
 import type { ServerState } from '../../domain/server.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
-import { progressLines } from './into.js';
+import { progressLine, Steps } from '../../util/tasks/progress.js';
 import { sourceKit, type SourceConfig } from './source.js';
 import { firstTarget, targetInWords } from './target.js';
 import { backupStoreOf } from '../../daemons/parts.js';
@@ -20,9 +20,13 @@ interface Parts {
   readonly say: (text: string) => unknown;
 }
 
+const stepsFor = (say: Parts['say']): Steps => new Steps((progress) => say(progressLine(progress)));
+
+/** @param steps for a caller that goes on with other work, and so must end them */
 export async function backupSource(
   config: SourceConfig & Pick<ConfigOf<'create'>, 'to' | 'force' | 'clone'>,
   say: Parts['say'],
+  steps = stepsFor(say),
 ): Promise<TakeoverSource> {
   const { repository, policy, secrets } = await sourceKit(config);
   const target = firstTarget(config.to);
@@ -35,7 +39,7 @@ export async function backupSource(
     isForced: config.force,
     isClone: config.clone,
     hadOuterFiles: (secrets?.place.configFile ?? '') !== '',
-    onProgress: progressLines((text) => say(text.trim())),
+    onProgress: steps.onProgress,
   };
 }
 
@@ -45,11 +49,14 @@ export async function restore(
   state: ServerState,
   signal: AbortSignal,
 ): Promise<{ readonly system: string; readonly timeline: number; readonly position: bigint }> {
-  const source = await backupSource(config, say);
+  const steps = stepsFor(say);
+  const source = await backupSource(config, say, steps);
   const takeover = await FollowerTakeover.find(options, source);
   if (takeover === undefined && source.isAsReplayed && state.kind !== 'stopped')
     throw new PgcmError('refused', `--to ${AS_REPLAYED} is for a follower, and ${options.member} is none`);
-  await (takeover?.run(signal) ?? restoreFirstMember(options, state, source, signal));
+  await (takeover?.run(signal) ?? restoreFirstMember(options, state, source, signal)).finally(() =>
+    steps.end(),
+  );
   const { control, spec, notes } = await describeFirstMember(options, source.policy, signal);
   const store = backupStoreOf(etcd);
   if (spec.backup !== undefined) {

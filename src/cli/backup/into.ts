@@ -20,7 +20,7 @@ import { makeOpenFolders, makeScratchFolder } from '../../util/files/new-folders
 import { shellWord } from '../../util/text/shell-word.js';
 import type { CommandContext } from '../context.js';
 import { serverOptions } from '../../daemons/supervise/this-member.js';
-import { progressBar } from '../operations/watch.js';
+import { progressLine, withSteps } from '../../util/tasks/progress.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { SeparateServer } from '../../operations/restore/separate-server.js';
@@ -43,10 +43,9 @@ export async function restoreInto(
     const tool = new PgBackRest(options, secrets);
     await tool.configure(repository, { keep: '1' });
     const say = (text: string): unknown => (config.json ? stderr : stdout).write(text);
-    const onProgress = progressLines(say);
     if (target.kind === 'time') say(`The target is ${targetInWords(target)}.\n`);
     const route = await findRoute(tool, target, signal, own);
-    const copy = { options, tool, folder, route, onProgress };
+    const copy = { options, tool, folder, route, onProgress: () => undefined };
     if (config['dry-run']) {
       await examineCopy(copy, signal);
       const message = `pgcm would restore the backup ${route.backups[0].label} into ${folder}, and replay to ${describeTarget(target)}`;
@@ -57,7 +56,10 @@ export async function restoreInto(
       );
       return 0;
     }
-    const { server, backup, warnings } = await startCopy(copy, signal);
+    const { server, backup, warnings } = await withSteps(
+      (progress) => say(`  ${progressLine(progress)}\n`),
+      (onProgress) => startCopy({ ...copy, onProgress }, signal),
+    );
     for (const warning of warnings) stderr.write(`Warning: ${oneLine(warning)}\n`);
     const text = `Done: a separate server has the data as of ${describeTarget(target)}. The cluster is unchanged.\n`;
     const facts = { backup: backup.label, ...factsOf(server) };
@@ -113,14 +115,6 @@ Get a table:  ${asOwner}pg_dump -h ${folder} -p ${server.local.port} -t TABLE DA
 Start again:  pgcm restore --into ${folder}
 Afterwards:   ${asOwner}${await server.program('pg_ctl')} -D ${shellWord(server.data)} stop; rm -r ${folder}
 `;
-}
-
-export function progressLines(write: (text: string) => unknown): (step: string, percent: number) => void {
-  let shown = '';
-  return (step, percent) => {
-    const line = `  ${progressBar(percent)} ${step}\n`;
-    if (line !== shown) write((shown = line));
-  };
 }
 
 /** PostgreSQL refuses to run as root. A folder that has files keeps its owner. */

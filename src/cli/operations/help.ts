@@ -64,10 +64,10 @@ export const operationTexts = {
   backup: {
     summary: 'set up, make, list and verify backups',
     about: [
-      'ACTION is one of: setup [LOCATION]; now; list; verify; kit; off. pgBackRest makes the backups.',
+      'ACTION is one of: setup [LOCATION]; now; list; verify; wait; kit; off. pgBackRest makes the backups.',
       'LOCATION is a shared folder, s3://BUCKET/PATH, gs://BUCKET/PATH or azure://ACCOUNT/CONTAINER/PATH.',
       '`setup` tests the repository from every member, and then starts the schedule. `verify` restores into a scratch ' +
-        'folder, and checks the data. `kit` prints all that you need if every host is lost, including secrets.',
+        'folder, and checks the data. `wait` waits for the backup and the verification that are due. `kit` prints all that you need if every host is lost, including secrets.',
       NATIVE,
     ],
     statuses: operationStatuses,

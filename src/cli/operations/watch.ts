@@ -1,4 +1,4 @@
-import type { Coordination, CoordinationStore } from '../../domain/cluster/coordination.js';
+import type { Coordination, CoordinationStore, MemberReport } from '../../domain/cluster/coordination.js';
 import { PgcmError } from '../../domain/errors.js';
 import { THEN, type Operation, type Outcome, sparedBy } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -8,6 +8,7 @@ import { Latest } from '../../util/tasks/latest.js';
 import type { CommandOutput } from '../context.js';
 import { localTime } from '../../util/text/times.js';
 import { parseCopyText } from '../../domain/cluster/doing.js';
+import { progressLine } from '../../util/tasks/progress.js';
 
 interface Watcher {
   readonly config: { readonly json: boolean };
@@ -68,35 +69,38 @@ class ProgressLines {
     for (const step of operation.steps.slice(this.#shown))
       if (step !== '') this.#output.write(`${sentence(step)}\n`);
     this.#shown = operation.steps.length;
-    const text = operation.outcome === undefined ? waitLine(operation, known) : '';
+    const step = stepLine(operation, known);
+    const text = operation.outcome === undefined ? (step ?? waitLine(operation, known)) : '';
     if (text !== this.#waiting.text) this.#waiting = { text, since: monotonic(), isShown: false };
-    const isDue = text.startsWith('[') || monotonic() - this.#waiting.since >= LONG_WAIT;
+    const isDue = step !== undefined || monotonic() - this.#waiting.since >= LONG_WAIT;
     if (text === '' || this.#waiting.isShown || !isDue) return;
     this.#waiting.isShown = true;
     this.#output.write(`  ${text}\n`);
   }
 }
 
-const BAR_WIDTH = 20;
+/** The step that a member is at for this operation, if it reports one. */
+function stepLine(operation: Operation, { reports, runner }: Coordination): string | undefined {
+  if (runner === undefined || operation.phase === '') return undefined;
+  const { doing = '', step } = watchedIn(operation, reports) ?? {};
+  if (step !== undefined) return step.text;
+  const copy = parseCopyText(doing);
+  if (copy !== undefined) return `copying the data: ${copy.percent} % of ${copy.size}`;
+  const job = reports.find((one) => one.job?.kind === 'restore')?.job;
+  return job && progressLine(job);
+}
 
-export function progressBar(percent: number): string {
-  const filled = Math.floor((Math.min(100, percent) * BAR_WIDTH) / 100);
-  return `[${'#'.repeat(filled).padEnd(BAR_WIDTH, '.')}] ${(filled * 100) / BAR_WIDTH} %`;
+function watchedIn(operation: Operation, reports: readonly MemberReport[]): MemberReport | undefined {
+  // In an upgrade, `spared` is the reserve, which matters only at the end.
+  const isWatched = operation.kind !== 'upgrade' || operation.phase === 'rejoin';
+  return reports.find(({ name }) => isWatched && name === sparedBy(operation));
 }
 
 function waitLine(operation: Operation, { reports, runner }: Coordination): string {
-  const { kind, phase, waitsFor } = operation;
+  const { phase, waitsFor } = operation;
   if (runner === undefined) return 'waiting until pgcm supervise on a member takes the operation';
   if (phase === '') return `waiting until ${waitsFor || 'another operation has ended'}`;
-  // In an upgrade, `spared` is the reserve, which matters only at the end.
-  const isWatched = kind !== 'upgrade' || phase === 'rejoin';
-  const { doing, progress: shown } =
-    reports.find(({ name }) => isWatched && name === sparedBy(operation)) ?? {};
-  const copy = parseCopyText(doing ?? '');
-  if (copy !== undefined)
-    return `${progressBar(copy.percent)} of ${copy.size}${shown === undefined ? '' : ` (${shown})`}`;
-  const job = reports.find((one) => one.job?.kind === 'restore')?.job;
-  if (job !== undefined) return `${progressBar(job.percent)} ${job.step}`;
+  const doing = watchedIn(operation, reports)?.doing;
   const working = reports.flatMap(({ name, progress }) =>
     progress === undefined ? [] : `${name}: ${progress}`,
   );

@@ -18,6 +18,7 @@ import { isDueToPlannedWork, isWell, type JudgedFinding } from '../../domain/che
 import { rowOf } from '../../domain/checks/finding-kinds.js';
 import { causesOf, seemsLost } from '../../domain/checks/causes.js';
 import { isIdleText } from '../../domain/cluster/doing.js';
+import { busyWith } from '../../checks/repairs.js';
 
 export interface Layout {
   readonly verbose: boolean;
@@ -51,7 +52,12 @@ export function statusLines(
     causes.filter(({ first }) => first.level === level);
   return paragraphs(
     [verdict(status, of('problem').length), ...answerFacts(status)],
-    problemLines({ title: 'Wrong', tone: 'bad' }, of('problem')),
+    problemLines(
+      busyWith(status) === undefined
+        ? { title: 'Wrong', tone: 'bad' }
+        : { title: 'Meanwhile', tone: 'doubtful' },
+      of('problem'),
+    ),
     problemLines({ title: 'Not known', tone: 'doubtful' }, of('unknown')),
     memberTable(status, verbose),
     withJobsTogether([...facts, ...noteFacts(of('note'))]),
@@ -64,7 +70,7 @@ export function statusLines(
 function pointingToJob(findings: readonly JudgedFinding[]): JudgedFinding[] {
   const hasJob = findings.some((one) => one.level === 'note' && isRunningJob(one));
   return findings.map((one) =>
-    hasJob && isDueToPlannedWork(one)
+    hasJob && isDueToPlannedWork(one) && !one.wayOut.startsWith('wait')
       ? {
           ...one,
           wayOut: `wait for the running job (see below)${one.wayOut && `. If it is stuck, ${one.wayOut}`}`,

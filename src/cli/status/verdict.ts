@@ -3,6 +3,7 @@ import type { ClusterStatus } from '../../checks/status.js';
 import type { Line } from '../terminal/lines.js';
 import { counted, plain } from '../text/format.js';
 import { isWell } from '../../domain/checks/verdict.js';
+import { busyWith } from '../../checks/repairs.js';
 
 /** The first line of `pgcm status`. @param problems how many entries stand under "Wrong" */
 export function verdict(status: ClusterStatus, problems: number): Line {
@@ -12,6 +13,8 @@ export function verdict(status: ClusterStatus, problems: number): Line {
   }
   const waiting = clientsWaiting(status);
   const facts = `${aboutPrimary(status)}${waiting === 0 ? '' : `, and ${waitText(waiting)}`}.`;
+  const work = busyWith(status);
+  if (work !== undefined) return { text: plain(`Busy: ${work}. ${facts}`), tone: 'doubtful' };
   return status.wrong.length === 0
     ? { text: plain(`Not sure: some checks got no answer. ${facts}`), tone: 'doubtful' }
     : { text: plain(`Not well: ${counted(problems, 'problem')}. ${facts}`), tone: 'bad' };

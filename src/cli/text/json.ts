@@ -133,10 +133,17 @@ export const clusterStatus = new JsonRecord(
       'The members that may be promoted. Missing if not known, or if pgcm does not run PostgreSQL.',
     ).optional(),
     doing: list(
-      object({
-        member: text(256, 'The name of the member.'),
-        text: text(1_000, 'What pgcm is doing or waiting for.'),
-      }),
+      sparse(
+        object({
+          member: text(256, 'The name of the member.'),
+          text: text(1_000, 'What pgcm is doing or waiting for.'),
+          step: text(
+            200,
+            'The step of a copy, rewind or replay, with its progress. Otherwise missing.',
+          ).optional(),
+        }),
+        'step',
+      ),
       100,
       'The current activity of pgcm on each member. Only native clusters report this.',
     ),

@@ -94,7 +94,11 @@ export function backupStanding(
     archivedAt: news.state?.archivedAt,
     verifiedAt: news.verified?.lastGood?.at,
     jobs: reports.flatMap(({ name, job }) =>
-      job === undefined ? [] : oneLine(`${job.kind} on ${name}: ${job.step}, ${job.percent} %`),
+      job === undefined
+        ? []
+        : oneLine(
+            `${job.kind} on ${name}: ${job.step}${job.detail ? `: ${job.detail}` : `, ${job.percent} %`}`,
+          ),
     ),
   };
   const clocks =

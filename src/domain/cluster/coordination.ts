@@ -91,6 +91,8 @@ export interface MemberReport {
   readonly doing: string;
   /** How far a long start, replay, promotion, shutdown or repair is. It changes only when that work has advanced. */
   readonly progress?: string | undefined;
+  /** Set while this member copies, rewinds or replays data in order to stream again. */
+  readonly step?: RepairStep | undefined;
   /** Set while a slow promotion may still succeed. Each new `progress` then renews this member's claim. */
   readonly isPromoting?: boolean | undefined;
   /** Set by a standby while pgcm on the primary seems stuck, and no new WAL arrives. */
@@ -196,4 +198,12 @@ export interface CoordinationStore {
   withdrawMoves(id: string | undefined, signal: AbortSignal): Promise<readonly string[]>;
 
   setMaintenance(on: boolean, signal: AbortSignal): Promise<void>;
+}
+
+/** The current step of a repair. Unlike `MemberReport.progress`, its text also changes with the time alone. */
+export interface RepairStep {
+  /** Such as `copying the data: 42 % (1.8 of 4.4 GB), 65 MB/s, 40 s left`. */
+  readonly text: string;
+  /** False if the work stands still, or if its last attempt has failed and this one shows no advance yet. */
+  readonly advances: boolean;
 }

@@ -11,6 +11,7 @@ import {
 } from '../../domain/operations/operation.js';
 import { BackgroundJob } from '../../util/tasks/background-job.js';
 import type { Upgrading } from './upgrading.js';
+import { withSteps } from '../../util/tasks/progress.js';
 
 export type TaskResult = Pick<Answer, 'problem' | 'upgrade' | 'warnings'>;
 
@@ -43,14 +44,16 @@ export class BackgroundTask {
   ): void {
     if (this.#job.isRunning) return;
     const { backups, upgrading, onJob } = this.#options;
-    const onProgress = (step: string, percent: number): void => onJob({ kind: 'restore', step, percent });
     const work = async (signal: AbortSignal): Promise<TaskResult> => {
       if (isOfUpgrade(kind))
         return {
           problem: '',
           upgrade: await upgrading?.carryOut(kind, requireKind(operation, 'upgrade'), signal),
         };
-      const warnings = await (await backups()).tasks.carryOut(kind, operation, onProgress, signal);
+      const warnings = await withSteps(
+        (progress) => onJob({ kind: 'restore', ...progress }),
+        async (onProgress) => (await backups()).tasks.carryOut(kind, operation, onProgress, signal),
+      );
       return { problem: '', ...(warnings.length > 0 && { warnings }) };
     };
     this.#order = order;

@@ -114,9 +114,13 @@ export class ControlLoop implements Service {
     this.#catchUp = new CatchUp(options);
     this.#release = new ReplayRelease(options);
     this.#deaths = new Deaths(options);
-    this.#progress = new ProgressText(options.server);
+    this.#progress = new ProgressText(options.server, () => this.#republish());
     const onReport = this.#publish.bind(this);
-    this.#data = new DataRepair({ ...options, onReport }, () => this.#failures > 0);
+    this.#data = new DataRepair(
+      { ...options, onReport },
+      () => this.#failures > 0,
+      this.#progress.onProgress,
+    );
   }
 
   /** Starts the next iteration immediately. */
@@ -137,6 +141,7 @@ export class ControlLoop implements Service {
   }
 
   #endBackgroundWork(): Promise<unknown> {
+    this.#progress.endSteps();
     this.#catchUp.end();
     this.#release.end();
     return Promise.all([this.#slots.end(), this.#options.settings.end(), this.#options.orders?.end()]);
@@ -180,7 +185,13 @@ export class ControlLoop implements Service {
   #publish(local: LocalView, doing: string, problem?: string): void {
     const progress = local.progress ?? this.#progress.text;
     this.#reported = [local, doing, problem];
-    this.#options.onReport(progress === undefined ? local : { ...local, progress }, doing, problem);
+    const step = this.#progress.step(this.#failures > 0);
+    const shown = { ...local, ...(progress !== undefined && { progress }), ...(step && { step }) };
+    this.#options.onReport(shown, doing, problem);
+  }
+
+  #republish(): void {
+    if (this.#reported !== undefined && !this.#isOutdated) this.#publish(...this.#reported);
   }
 
   /** Whether a promotion was confirmed since the last look. A new primary that reported the old state would seem lost. */
@@ -192,7 +203,7 @@ export class ControlLoop implements Service {
   async #showProgress(): Promise<void> {
     if (!(await this.#progress.seeWork())) return;
     this.#options.onIteration();
-    if (this.#reported !== undefined && !this.#isOutdated) this.#publish(...this.#reported);
+    this.#republish();
   }
 
   /** Opens connections to PostgreSQL in advance, so that a promotion need not wait for them. */
@@ -255,7 +266,11 @@ export class ControlLoop implements Service {
     [this.#action, this.#actsOn] = [action, shared.trusted?.timeline];
     this.#progress.reset();
     if (OWN_STOPS.includes(action)) this.#options.observer.proof.expectStop();
-    await withHeartbeat(() => void this.#showProgress(), this.#carryOut(action, view, local, signal));
+    try {
+      await withHeartbeat(() => void this.#showProgress(), this.#carryOut(action, view, local, signal));
+    } finally {
+      this.#progress.endSteps();
+    }
     return action;
   }
 

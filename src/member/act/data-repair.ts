@@ -24,6 +24,7 @@ import { CopyAttempts } from './copy-attempts.js';
 import { permitRepair, type RepairCause } from './repair-permits.js';
 import { copyText } from '../../domain/cluster/doing.js';
 import { hasUnsettledRefresh } from '../../domain/backup/refresh.js';
+import type { OnProgress } from '../../util/tasks/progress.js';
 
 export interface DataRepairOptions {
   readonly member: string;
@@ -49,12 +50,14 @@ const ROOM_RETRY: Milliseconds = 60_000;
 export class DataRepair {
   readonly #options: DataRepairOptions;
   readonly #isRetry: () => boolean;
+  readonly #onProgress: OnProgress;
   readonly #attempts = new CopyAttempts();
   #noRoom: { readonly error: NoRoom; readonly until: Milliseconds } | undefined;
 
-  constructor(options: DataRepairOptions, isRetry: () => boolean) {
+  constructor(options: DataRepairOptions, isRetry: () => boolean, onProgress: OnProgress = () => undefined) {
     this.#options = options;
     this.#isRetry = isRetry;
+    this.#onProgress = onProgress;
   }
 
   /** Why the last copy did not fit, until the next attempt is due. */
@@ -123,9 +126,11 @@ export class DataRepair {
     if (backups === undefined || policy?.isOn !== true || !newsOf(known ?? {}).state?.backups.length)
       return false;
     const began = monotonic();
-    const onProgress = (step: string, percent: number): void => {
+    const onProgress: OnProgress = (step, amount) => {
+      const percent = amount?.total ? Math.floor((100 * amount.done) / amount.total) : 0;
       this.#attempts.noteProgress(step, percent);
       orders?.answerWithoutData();
+      this.#onProgress(step, amount);
       onReport(local, step.startsWith('copying') ? `${step}: ${percent} % of the newest backup` : step);
     };
     try {
@@ -177,12 +182,12 @@ export class DataRepair {
   }
 
   async rebuild(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
-    const { server, orders, onReport } = this.#options;
+    const { orders, onReport } = this.#options;
     // Read together with the order, so that the consent cannot be that of a later operation.
     const discards = orders?.discardsData === true;
     const work = async (on: AbortSignal): Promise<void> => {
       await this.#leaveRecord(on);
-      await server.stop('fast', signal);
+      const stopped = await this.#stop(local, `rebuilding this member from ${primary}`, signal);
       const permit = await this.#permit(
         primary,
         { state: local.state, order: discards ? 'discard' : 'rebuild' },
@@ -190,7 +195,6 @@ export class DataRepair {
       );
       if (permit === undefined) return;
       await this.#keepsOldData(signal);
-      const stopped = { ...local, state: 'stopped', streams: false } as const;
       if (discards) onReport(stopped, `checking that all data of ${primary} can be read`);
       if (
         orders?.wantsBackup !== true ||
@@ -219,7 +223,7 @@ export class DataRepair {
     const began = monotonic();
     const allowed = director?.repairs ?? { rewind: true, copy: true };
     await this.#leaveRecord(signal);
-    await server.stop('fast', signal);
+    const stopped = await this.#stop(local, `repairing this member from ${primary}`, signal);
     const permit = await this.#permit(
       primary,
       { state: local.state, hasDiverged: lacksWalAfter === undefined },
@@ -230,13 +234,14 @@ export class DataRepair {
     if (
       !isKept &&
       lacksWalAfter !== undefined &&
-      (await this.#fromBackup(permit, primary, local, lacksWalAfter, signal))
+      (await this.#fromBackup(permit, primary, stopped, lacksWalAfter, signal))
     )
       return;
     // A clone and its source choose their timelines independently, so pg_rewind could mistake one for another.
     const mayRewind = allowed.rewind && !hasUnsettledRefresh(shared.coordination);
-    if (isKept || needsCopy || !mayRewind) return this.#copy(permit, primary, local, signal);
+    if (isKept || needsCopy || !mayRewind) return this.#copy(permit, primary, stopped, signal);
     try {
+      this.#onProgress('rewinding the data');
       await this.#transfer(signal, (on) => server.rewind(upstreamOf(shared, primary), on, permit));
       await observer.commits.forget();
       log.info(
@@ -253,8 +258,18 @@ export class DataRepair {
       if (!hasCode(error, 'refused') || !allowed.copy) throw error;
       const text = `pg_rewind has failed. So pgcm copies all data of ${primary}`;
       log.warn(events.nativeRepaired, { primary, error: describeError(error) }, text);
-      await this.#copy(permit, primary, local, signal);
+      await this.#copy(permit, primary, stopped, signal);
     }
+  }
+
+  /** The control loop does not look again before the action ends. So its report would go on showing a standby. */
+  async #stop(local: LocalView, doing: string, signal: AbortSignal): Promise<LocalView> {
+    this.#onProgress('stopping PostgreSQL');
+    await this.#options.server.stop('fast', signal);
+    const stopped = { ...local, state: 'stopped', streams: false } as const;
+    this.#options.onReport(stopped, doing);
+    this.#onProgress('examining the old data');
+    return stopped;
   }
 
   async #copy(
@@ -271,7 +286,10 @@ export class DataRepair {
       const percent = Math.min(99, Math.floor((100 * copied) / Math.max(total, 1)));
       orders?.answerWithoutData();
       onReport(local, copyText(primary, percent, total));
+      if (copied < total) this.#onProgress('copying the data', { done: copied, total });
+      else this.#onProgress('syncing the files');
     };
+    this.#onProgress('preparing the copy');
     try {
       await this.#transfer(signal, (on) =>
         server.copy(upstreamOf(shared, primary), onProgress, on, permit, discards, this.#onDrop),

@@ -67,6 +67,7 @@ export class Reporter {
       ...(local.stoppedCopy !== undefined && { stoppedCopy: local.stoppedCopy }),
       ...(local.badPage !== undefined && { badPage: local.badPage }),
       ...(local.progress !== undefined && { progress: local.progress }),
+      ...(local.step !== undefined && { step: local.step }),
       ...(local.isPromoting === true && { isPromoting: true }),
       ...(local.suspectsHang === true && { suspectsHang: true }),
       ...(isOldProgram === true && { isOldProgram }),
@@ -98,9 +99,8 @@ export class Reporter {
     this.publish();
   }
 
-  /** Each new report wakes all members, so the progress is rounded. */
   showJob(job: Job | undefined): void {
-    this.#job = job && { ...job, percent: job.percent - (job.percent % 5) };
+    this.#job = job;
     this.publish();
   }
 

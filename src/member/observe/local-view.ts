@@ -2,6 +2,7 @@ import type { Recovery } from '../../domain/server.js';
 import type { TimelineSwitch } from '../../domain/replication/wal-position.js';
 import type { View } from '../decide/decide.js';
 import type { Exposure } from '../../domain/server.js';
+import type { RepairStep } from '../../domain/cluster/coordination.js';
 
 /** A member reports this state until it has been able to look at its PostgreSQL. */
 export const UNKNOWN = 'unknown';
@@ -41,6 +42,7 @@ export interface LocalView {
   /** The member whose WAL this one fetches before its promotion, and where its own WAL ends. */
   readonly donor?: { readonly name: string; readonly after: TimelineSwitch } | undefined;
   readonly progress?: string | undefined;
+  readonly step?: RepairStep | undefined;
   readonly isPromoting?: boolean;
 }
 

@@ -7,7 +7,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep, withLinkedSignal } from '../../util/time/deadline.js';
 import { BackgroundJob } from '../../util/tasks/background-job.js';
-import type { OnProgress } from '../restore/recover.js';
+import { withSteps, type OnProgress } from '../../util/tasks/progress.js';
 
 /** A server that was lost fails a job before etcd shows the loss. */
 const LOSS_TIME: Milliseconds = 3_000;
@@ -84,8 +84,13 @@ export class Jobs {
   ): Promise<void> {
     const { member, journal, onJob, log } = this.#options;
     const [began, start] = [new Date(), monotonic()];
-    onJob({ kind, step: 'starting', percent: 0 });
-    const result = await work((step, percent) => onJob({ kind, step, percent }), on).then(
+    const result = await withSteps(
+      (progress) => onJob({ kind, ...progress, request: request?.id ?? '' }),
+      (onProgress) => {
+        onProgress('starting');
+        return work(onProgress, on);
+      },
+    ).then(
       (label) => ({ label, problem: '' }),
       async (error: unknown) =>
         (await sleep(LOSS_TIME, on)) === 'aborted' ? undefined : { label: '', problem: describeError(error) },

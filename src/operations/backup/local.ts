@@ -34,13 +34,13 @@ import { GapWatch } from './gaps.js';
 import { labelZone } from '../../adapters/pgbackrest/labels.js';
 import { MemberData } from '../restore/member-data.js';
 import type { Contents } from '../../adapters/pgbackrest/contents.js';
-import { PgBackRest, type OnPercent } from '../../adapters/pgbackrest/pgbackrest.js';
-import type { OnProgress } from '../restore/recover.js';
+import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 import { untilDelivered, untilLeft } from './spool-wait.js';
 import { Tasks, type TaskParts } from './tasks.js';
 import { removeVerified, verify } from './verify.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { requireNoSuccessor } from './successor.js';
+import type { Amount, OnProgress } from '../../util/tasks/progress.js';
 
 const FLUSH_LIMIT: Milliseconds = 20_000;
 const FILE_LIMIT: Milliseconds = 20_000;
@@ -193,7 +193,7 @@ export class LocalBackups {
   }
 
   /** @returns the label of the new backup */
-  async backUp(isFull: boolean, onPercent: OnPercent, signal: AbortSignal): Promise<string> {
+  async backUp(isFull: boolean, onProgress: OnProgress, signal: AbortSignal): Promise<string> {
     await requireNoSuccessor(this.#tool, requireRecord(await this.#record.read(signal)).record, signal);
     // pgBackRest refuses a new primary until its first checkpoint has ended, and PostgreSQL spreads that one.
     const outdated = `SELECT FROM pg_control_checkpoint() WHERE timeline_id <> ${WRITTEN_TIMELINE}`;
@@ -203,7 +203,14 @@ export class LocalBackups {
     const [clock] = await this.#ask('SELECT 1000 * extract(epoch FROM now())::float8 AS now', signal);
     const file = statePath(this.#options.stateDirectory, 'pgbackrest-zone');
     const zone = await labelZone(this.#tool, file, Number(clock?.['now']), signal);
-    await this.#tool.backUp(isFull, zone, onPercent, signal);
+    const full = isFull
+      ? undefined
+      : (await this.#tool.inventory(signal)).backups.findLast((one) => one.isFull);
+    const onAmount = (amount: Amount): void =>
+      amount.done < (amount.total ?? Infinity)
+        ? onProgress('copying the data', amount)
+        : onProgress('waiting for the WAL of the backup');
+    await this.#tool.backUp(isFull, zone, onAmount, signal, full && Date.parse(full.startedAt));
     return (await this.#tool.inventory(signal)).backups.at(-1)?.label ?? '';
   }
 

@@ -4,9 +4,9 @@ import { type Operation, type TaskKind, requireKind } from '../../domain/operati
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import type { MemberData } from '../restore/member-data.js';
 import { RepositoryProbe } from './probe.js';
-import type { OnProgress } from '../restore/recover.js';
 import { RestoreTasks } from '../restore/restore-tasks.js';
 import { dropKept, requireKeptPermit } from '../../adapters/postgres/data/kept-data.js';
+import type { OnProgress } from '../../util/tasks/progress.js';
 
 export interface TaskParts {
   readonly store: Pick<BackupStore, 'repository'>;

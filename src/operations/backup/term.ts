@@ -202,8 +202,7 @@ export class Term {
     const job: Try = {
       kind: 'backup',
       request,
-      work: (onProgress, on) =>
-        local.backUp(isFull, (percent) => onProgress('copying the data', percent), on),
+      work: (onProgress, on) => local.backUp(isFull, onProgress, on),
       onResult: (result) => {
         this.#tried = circumstances;
         this.#update({ last: { ...result, request: request?.id ?? last?.request ?? '' } });

@@ -1,3 +1,4 @@
+import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import type { BackupPolicy } from '../../domain/backup/backup.js';
 import { requireRecord, type EntitlementStore } from '../../domain/replication/entitlement.js';
@@ -16,9 +17,12 @@ import { until } from '../../util/time/until.js';
 import { requireApart } from '../restore/copies.js';
 import { folderGround, memberGround } from '../restore/ground.js';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
-import { recover, type OnProgress } from '../restore/recover.js';
+import { recover } from '../restore/recover.js';
 import { findRoute, type RestoreRoute } from '../restore/route.js';
 import { killRestored, SeparateServer } from '../restore/separate-server.js';
+import type { OnProgress } from '../../util/tasks/progress.js';
+import { processesFor } from '../../adapters/pgbackrest/pgbackrest-config.js';
+import { withHeartbeat } from '../../util/time/heartbeat.js';
 
 export interface Verification {
   readonly options: ServerOptions;
@@ -32,6 +36,8 @@ export interface Verification {
 
 /** A new primary archives its history file at once. */
 const HISTORY_LIMIT: Milliseconds = 20_000;
+
+const STEP = 'checking the data';
 
 async function folderOf(options: ServerOptions, scratch: string): Promise<string> {
   return scratch === ''
@@ -69,7 +75,7 @@ export async function verify(verification: Verification, signal: AbortSignal): P
     await room.watching(signal, async (on) => {
       const how = { as: 'copy', settings: { fsync: 'off' }, written } as const;
       await recover({ options, tool, route, server, ground, room, onProgress, ...how }, on);
-      const damage = await findDamage(server, onProgress, on);
+      const damage = await findDamage(server, size, onProgress, on);
       if (damage !== undefined)
         throw new PgcmError(
           'unavailable',
@@ -78,6 +84,7 @@ export async function verify(verification: Verification, signal: AbortSignal): P
     });
     return label;
   } finally {
+    onProgress('deleting the restored data');
     await removeVerified(options, scratch);
   }
 }
@@ -108,17 +115,36 @@ async function ownRoute(
   );
 }
 
+/** @param size of the data, in bytes */
 async function findDamage(
   server: SeparateServer,
+  size: number,
   onProgress: OnProgress,
   signal: AbortSignal,
 ): Promise<string | undefined> {
   const { socketDir, port, user } = server.local;
   const address = ['--host', socketDir, '--port', String(port), '--username', user, '--no-password'];
+  const [limit] = await server.query(
+    `SELECT current_setting('max_connections')::int / 2 AS connections`,
+    signal,
+  );
+  const jobs = Math.max(1, Math.min(processesFor(availableParallelism()), Number(limit?.['connections'])));
+  // pg_amcheck counts the pages of a table before it reads them, and takes their number from the planner's statistics.
+  const before = server.bytesRead();
+  let files = { done: 0, total: 0 };
+  const show = (): void =>
+    files.total === 0
+      ? undefined
+      : onProgress(STEP, {
+          done: Math.min(size, Math.max(0, server.bytesRead() - before)),
+          total: size,
+          files,
+        });
   const onError = (text: string): void => {
-    const percent = [...text.matchAll(/pages \((\d+)%\)/g)].at(-1)?.[1];
-    onProgress('checking the data', Number(percent ?? 0));
+    const [, done, total] = [...text.matchAll(/(\d+)\/(\d+) relations/g)].at(-1) ?? [];
+    if (done !== undefined) files = { done: Number(done), total: Number(total) };
   };
+  onProgress(STEP);
   // The settings of a database, such as a timeout or a role, must not fail the check. SQL_ASCII converts no name.
   const settings = `${SESSION_OPTIONS} -c default_transaction_read_only=off -c client_encoding=SQL_ASCII`;
   const environment = ['LC_ALL=C', `PGOPTIONS=${settings}`];
@@ -129,11 +155,12 @@ async function findDamage(
     '--all',
     '--install-missing',
     '--progress',
+    `--jobs=${jobs}`,
   ];
   // pg_amcheck is idle while the server checks a table.
   const timeout = { advancing: { gauge: server.effort() } };
   const how = { signal, timeout, onError, maxOutput: 16_384, keepsEnd: true, what: 'pg_amcheck' };
-  const { status, stdout, stderr } = await exec('env', args, how);
+  const { status, stdout, stderr } = await withHeartbeat(show, exec('env', args, how));
   if (status === 0) return undefined;
   const found = (stdout.trim() || stderr.replace(/^.*relations \(.*$/gm, '').trim()).replace(/\s+/g, ' ');
   return found.slice(0, 600);

@@ -18,7 +18,7 @@ import { shellWord } from '../../util/text/shell-word.js';
 import { neededSettings, type NeededSettings } from '../restore/data-settings.js';
 import { endFetching, fetchCommand } from '../restore/fetching.js';
 import { memberGround } from '../restore/ground.js';
-import { copyFiles, type OnProgress } from '../restore/recover.js';
+import { copyFiles } from '../restore/recover.js';
 import { backupsOn, type RestoreRoute } from '../restore/route.js';
 import { killRestored, SeparateServer } from '../restore/separate-server.js';
 import { EarlierRepositories } from './earlier.js';
@@ -27,6 +27,7 @@ import { ReplayPause } from './pause.js';
 import { SourceArchive, COPY_ANEW } from './source-archive.js';
 import type { Stored } from '../../adapters/pgbackrest/contents.js';
 import { requireVolume } from '../../adapters/postgres/disk/volume.js';
+import type { OnProgress } from '../../util/tasks/progress.js';
 
 /** The data of a follower. It has the layout of a member's side folder, so that a takeover only renames it. */
 export class FollowerData {

@@ -155,7 +155,7 @@ export class FollowerTakeover {
   ): Promise<NeededSettings> {
     const data = this.#data;
     const { server } = data;
-    this.#source.onProgress('replaying the rest of the WAL', 0);
+    this.#source.onProgress('replaying the rest of the WAL');
     await killRestored(server.data);
     const isPromoted = await data.isPromoted(signal);
     const places = await data.prepareStart(isPromoted ? undefined : 'recovery.signal', signal);

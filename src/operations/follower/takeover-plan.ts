@@ -68,7 +68,7 @@ export async function planTakeover(
   await requireReady(data, host, 'takeover', signal);
   if (route === undefined) return { last: undefined, highest: undefined };
   if (!isForced) {
-    onProgress('watching the repository, in case the source lives', 0);
+    onProgress('watching the repository, in case the source lives');
     await requireSilence(tool, data.options.member, signal, {
       seen: (await data.files.report())?.silence,
     });
@@ -115,7 +115,7 @@ async function stopAt(
   signal: AbortSignal,
 ): Promise<StopPoint> {
   const { target, onProgress } = source;
-  onProgress('looking for that time in the WAL', 0);
+  onProgress('looking for that time in the WAL');
   const segments = eventsBackwards(
     {
       tool: anyRepository(

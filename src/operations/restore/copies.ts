@@ -14,9 +14,10 @@ import { closedDatabases } from './databases.js';
 import { folderGround } from './ground.js';
 import type { Stored } from '../../adapters/pgbackrest/contents.js';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
-import { recover, type OnProgress } from './recover.js';
+import { recover } from './recover.js';
 import type { RestoreRoute } from './route.js';
 import { SeparateServer } from './separate-server.js';
+import type { OnProgress } from '../../util/tasks/progress.js';
 
 /** Restores into a folder of their own, which leave the cluster and the archive alone. */
 

@@ -27,7 +27,6 @@ import { mayStillRun, requireSilence, signsIn } from '../../adapters/pgbackrest/
 import { isConfiguredFor } from '../../adapters/pgbackrest/pgbackrest-config.js';
 import { MemberData } from './member-data.js';
 import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
-import type { OnProgress } from './recover.js';
 import { findRoute } from './route.js';
 import type { SeparateServer } from './separate-server.js';
 import { parseSite, SITE_RECORD, type Site } from '../backup/site-record.js';
@@ -38,6 +37,7 @@ import { mayCreateData } from '../../domain/permits/old-data.js';
 import { cloneSettings, detachDatabases, detachSettings } from './clone.js';
 import { disableSubscriptions } from './logical.js';
 import { succeedIfSilent } from '../backup/successor.js';
+import type { OnProgress } from '../../util/tasks/progress.js';
 
 /** WAL of this age is reason enough to refuse at once. Older WAL proves nothing: an idle cluster archives none. */
 const RECENT_WAL: Milliseconds = 3 * 60_000;
@@ -82,7 +82,7 @@ export async function restoreFirstMember(
           options.member,
           `has archived WAL at ${route.lastAt.toISOString()} (unless the repository was copied then)`,
         );
-      source.onProgress('watching the repository for a minute, in case the old cluster lives', 0);
+      source.onProgress('watching the repository for a minute, in case the old cluster lives');
       await requireSilence(tool, options.member, signal);
       signs = await signsIn(tool, signal);
     }

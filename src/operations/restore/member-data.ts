@@ -36,7 +36,7 @@ import { memberGround, needsOf } from './ground.js';
 import { noLongerPreloaded } from './libraries.js';
 import { disableSubscriptions } from './logical.js';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
-import { recover, type OnProgress, type RecoveredData, type RestoreRecovery } from './recover.js';
+import { recover, type RecoveredData, type RestoreRecovery } from './recover.js';
 import { findRoute, type RestoreRoute } from './route.js';
 import { killRestored, SeparateServer } from './separate-server.js';
 import { trialStart } from './trial-start.js';
@@ -49,6 +49,7 @@ import { FailedCopy } from '../../domain/replication/failed-copy.js';
 import { unfinishedWork } from '../../adapters/postgres/data/state-files.js';
 import { requireNoSuccessor } from '../backup/successor.js';
 import { requireVolume } from '../../adapters/postgres/disk/volume.js';
+import type { OnProgress } from '../../util/tasks/progress.js';
 
 /** Failovers can use up timelines while a restore is prepared. */
 export const TIMELINES_AHEAD = 16;
@@ -244,7 +245,7 @@ export class MemberData {
         ...recovered.warnings,
         ...noLongerPreloaded(recovered.settings.shared_preload_libraries, preloaded ?? ''),
       );
-      onProgress('starting the restored data', 0);
+      onProgress('starting the restored data');
       await this.prove(folder, record.system, signal);
     } catch (error) {
       await this.dropPrepared();

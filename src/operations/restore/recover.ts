@@ -34,8 +34,8 @@ import { killRestored, type SeparateServer } from './separate-server.js';
 import { forLongWork } from '../../adapters/postgres/data/patience.js';
 import { hasEndedEarly } from './last-segment.js';
 import { timelineOfSegment } from '../../domain/replication/ancestry.js';
-
-export type OnProgress = (step: string, percent: number) => void;
+import type { Amount, OnProgress } from '../../util/tasks/progress.js';
+import { showingReplay } from '../backup/replay-progress.js';
 
 export interface RestoreRecovery {
   readonly options: ServerOptions;
@@ -109,7 +109,7 @@ async function recoverFrom(
     signal,
   );
   const segmentSize = BigInt(control.segmentSize);
-  onProgress('replaying the WAL', 0);
+  onProgress('preparing the replay');
   const last = await despiteOutages(() => lastSegment(tool, route, segmentSize, written, signal), signal);
   // A segment that is still on its way would look like a gap, whatever the target.
   await despiteOutages(() => untilArchived(tool, route, segmentSize, [backup.end, last], signal), signal);
@@ -133,10 +133,17 @@ async function recoverFrom(
     await room.require([[place, 0]]);
     return place;
   };
-  const { isReady, libraries, warnings } = await withLoadableLibraries(
-    server,
-    needed.settings.shared_preload_libraries,
-    (list) => replay(server, { ...settings, shared_preload_libraries: list }, places, newPlace, signal),
+  const replaying = withLoadableLibraries(server, needed.settings.shared_preload_libraries, (list) =>
+    replay(server, { ...settings, shared_preload_libraries: list }, places, newPlace, signal),
+  );
+  const end =
+    before ?? (target.kind === 'position' ? target.position : target.kind === 'end' ? next : undefined);
+  const span = { segmentSize: control.segmentSize, end };
+  const { isReady, libraries, warnings } = await showingReplay(
+    () => server.log(),
+    span,
+    onProgress,
+    replaying,
   );
   const recovered: RecoveredData = {
     backup,
@@ -201,9 +208,9 @@ export async function copyFiles(
   // The old files have most of the room already, so the disks are only watched.
   if (reuse !== undefined) await room.require(needs.map(([folder]) => [folder, 0]));
   const places = [...folders].map(([part, folder]) => `--tablespace-map=${basename(part)}=${folder}`);
-  const onPercent = (percent: number): void => onProgress('copying the backup', percent);
-  onPercent(0);
-  await tool.restore(backup.label, { data, places, isDelta: reuse !== undefined }, onPercent, signal);
+  const onAmount = (amount?: Amount): void => onProgress('copying the backup', amount);
+  onAmount();
+  await tool.restore(backup.label, { data, places, isDelta: reuse !== undefined }, onAmount, signal);
   await moveTree(join(data, 'postgresql.auto.conf'), join(data, SAVED_SETTINGS));
   await moveTree(join(data, 'standby.signal'), join(data, 'recovery.signal'));
   // pgBackRest brings back every folder that was on the disk of the WAL.

@@ -11,7 +11,7 @@ import { statePath } from '../../util/files/state-paths.js';
 import { asJson, readState } from '../../util/files/state-reader.js';
 import { detachDatabases, readPasswords, type RolePasswords } from './clone.js';
 import { MemberData, type ClusterRestore } from './member-data.js';
-import type { OnProgress } from './recover.js';
+import type { OnProgress } from '../../util/tasks/progress.js';
 
 const texts = z.record(z.string(), z.string());
 

@@ -7,9 +7,9 @@ import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { retry } from '../../util/time/retry.js';
 import { logicalLosses } from './logical.js';
 import type { MemberData } from './member-data.js';
-import type { OnProgress } from './recover.js';
 import type { OperationOf } from '../../domain/operations/operation.js';
 import { prepareRefresh } from './refresh.js';
+import type { OnProgress } from '../../util/tasks/progress.js';
 
 /** With this target, a restore returns to the data that the operation with the following id has kept. */
 const UNDO = 'undo:';

@@ -32,7 +32,7 @@ import { removeFile } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { until } from '../../util/time/until.js';
 import { whileAdvancing, type Gauge } from '../../util/time/advancing.js';
-import { childrenOf, effortOf, familyOf } from '../../util/effort.js';
+import { childrenOf, effortOf, familyOf, procFile } from '../../util/effort.js';
 import { resetPriority } from '../../util/service-children.js';
 
 const POLL_INTERVAL: Milliseconds = 50;
@@ -205,6 +205,13 @@ export class SeparateServer {
     return effortOf(() =>
       (this.#process ? familyOf(this.#process.pid) : []).filter((pid) => childrenOf(pid).length === 0),
     );
+  }
+
+  /** How much the server has read from files. The kernel adds a process that has ended to its parent. */
+  bytesRead(): number {
+    return (this.#process ? familyOf(this.#process.pid) : [])
+      .map((pid) => Number(/^rchar: (\d+)/.exec(procFile(pid, 'io'))?.[1] ?? 0))
+      .reduce((sum, bytes) => sum + bytes, 0);
   }
 
   async #await(work: string, isOver: () => boolean | Promise<boolean>, signal: AbortSignal): Promise<void> {

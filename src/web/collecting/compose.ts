@@ -7,6 +7,7 @@ import { eventsView } from './events.js';
 import type { Live } from './live.js';
 import { membersView } from './members.js';
 import { proxiesView } from './proxies.js';
+import { busyWith } from '../../checks/repairs.js';
 
 /** The result of one round of checks. */
 export interface CheckedStatus {
@@ -61,6 +62,10 @@ function verdictOf(view: Omit<PageView, 'verdict'>, status: ClusterStatus): Page
   const { errors = 0, held = 0, failing = 0 } = proxies?.counts ?? {};
   if (errors > 0) return problem('Clients get errors: they find no primary');
   if (switchover?.level === 'busy') return { level: 'busy', text: 'A switchover is running' };
+  const running = operations.find(({ dueAt }) => dueAt === undefined);
+  const work = failing > 0 ? undefined : busyWith(status);
+  if (work !== undefined)
+    return { level: 'busy', text: running === undefined ? work : `Running: ${running.summary}` };
   if (held > 0) return problem('Clients wait for a primary');
   const isKnown = members.some(({ role }) => role !== 'unknown');
   if (isKnown && !members.some(({ role }) => role === 'primary')) {
@@ -73,7 +78,6 @@ function verdictOf(view: Omit<PageView, 'verdict'>, status: ClusterStatus): Page
   if (findings.wrong.total > 0) return problem(counted(findings.wrong.total, 'problem'));
   if (failing > 0) return problem(counted(failing, 'problem'));
   if (findings.unknown.total > 0) return { level: 'unknown', text: 'Not everything could be checked' };
-  const running = operations.find(({ dueAt }) => dueAt === undefined);
   if (running !== undefined) return { level: 'busy', text: `Running: ${running.summary}` };
   return { level: 'well', text: 'All is well' };
 }

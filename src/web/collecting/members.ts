@@ -3,6 +3,7 @@ import type { ClusterStatus } from '../../checks/status.js';
 import { memberIn } from '../../domain/operations/spec.js';
 import type { Level, MemberView } from '../view.js';
 import type { Live } from './live.js';
+import { isDueToPlannedWork } from '../../domain/checks/verdict.js';
 
 export function membersView(status: ClusterStatus, { coordination, topology }: Live): readonly MemberView[] {
   // The checks wait while a failover runs, so only the watch knows of the loss.
@@ -14,8 +15,10 @@ export function membersView(status: ClusterStatus, { coordination, topology }: L
     const isLost = member.role === 'primary' && (name === lost || !answersAsPrimary(member));
     const role = member.online === false ? 'offline' : isLost ? 'unknown' : member.role;
     const link = role === 'standby' ? linkOf(member) : role === 'unknown' ? 'unknown' : 'none';
-    const level = isLost ? 'problem' : levelOf(role, link, member.api !== '');
-    const doing = status.doing.find((one) => one.member === name)?.text ?? '';
+    const { text: doing = '', isRepaired = false } = status.doing.find((one) => one.member === name) ?? {};
+    const isBusy =
+      isRepaired && status.findings.some((one) => one.subject === name && isDueToPlannedWork(one));
+    const level = isLost ? 'problem' : isBusy ? 'busy' : levelOf(role, link, member.api !== '');
     return {
       name,
       address,

@@ -2,6 +2,7 @@ import type { ServerWork } from '../../../domain/server.js';
 import { effortOf, familyOf } from '../../../util/effort.js';
 import { workersOf } from '../client/disk-work.js';
 import { activityOf, findPostmaster, findProcesses } from './processes.js';
+import { replayPlace, type ReplayPlace } from '../wal/replay-span.js';
 
 /**
  * Watches the processes that do long work on a data directory: these workers of PostgreSQL, or a program such as
@@ -10,7 +11,7 @@ import { activityOf, findPostmaster, findProcesses } from './processes.js';
 export function watchWork(
   dataDirectory: string,
   kinds: Parameters<typeof workersOf>[1],
-): () => Promise<ServerWork> {
+): () => Promise<ServerWork & { readonly replay?: ReplayPlace }> {
   let known: { readonly pid: number; readonly workers: () => readonly number[] } | undefined;
   let pids: readonly number[] = [];
   const effort = effortOf(() => pids);
@@ -25,6 +26,10 @@ export function watchWork(
   return async () => {
     pids = await find();
     const titles = pids.map((pid) => activityOf(pid)?.title).join('\n');
-    return { mark: await effort(), walFile: /startup +recovering ([0-9A-F]{24})/.exec(titles)?.[1] };
+    const walFile = /startup +recovering ([0-9A-F]{24})/.exec(titles)?.[1];
+    const mark = await effort();
+    // PostgreSQL renames and deletes WAL files meanwhile.
+    const replay = walFile && (await replayPlace(dataDirectory, walFile).catch(() => undefined));
+    return { mark, walFile, ...(replay && { replay }) };
   };
 }

@@ -90,6 +90,15 @@ export const memberReport = new StoredRecord<MemberReport>(
         200,
         'How far long work is, such as a replay. The text changes only when the work has advanced. Otherwise omitted.',
       ).optional(),
+      step: object({
+        text: text(
+          200,
+          'The step, how much of it is done, its rate and the time left. Or how long it has run.',
+        ),
+        advances: flag('False if the work shows no advance.'),
+      })
+        .optional()
+        .meta({ description: 'The current step of a copy, rewind or replay. Otherwise omitted.' }),
       is_promoting: flag(
         "True during a slow promotion. Each new `progress` then renews the member's claim. Otherwise omitted.",
       ).optional(),
@@ -260,6 +269,7 @@ export const memberReport = new StoredRecord<MemberReport>(
     'readers',
     'drain',
     'progress',
+    'step',
     'isPromoting',
     'suspectsHang',
     'build',

@@ -71,11 +71,23 @@ export const restored = object({
   before: count('The highest timeline before the restore.'),
 });
 
-export const job = object({
-  kind: openChoice(jobKinds, 'What the member is doing.'),
-  step: text(64, 'The current step.'),
-  percent: count('The progress of this step.'),
-});
+export const job = sparse(
+  object({
+    kind: openChoice(jobKinds, 'What the member is doing.'),
+    step: text(64, 'The current step.'),
+    percent: count('The progress of this step.'),
+    detail: text(
+      100,
+      'How much of this step is done, its rate and the time left, or how long it has run. Omitted by earlier builds.',
+    ).optional(),
+    request: text(
+      64,
+      'The id of the request that a backup or verification answers. Empty if it was due. Omitted by earlier builds.',
+    ).optional(),
+  }),
+  'detail',
+  'request',
+);
 
 export const repositoryOptions = z
   .record(z.string().regex(/^[a-z0-9-]+$/), z.string())

@@ -284,7 +284,7 @@ exec ${binaries}/postgres "$@"`;
   }
 }
 
-function spawnPgcm(args: readonly string[], { program, path }: NativeMember) {
+export function spawnPgcm(args: readonly string[], { program, path }: NativeMember) {
   return spawn(process.execPath, [program, ...args], {
     ...serverIdentity(),
     stdio: ['ignore', 'pipe', 'pipe'],

@@ -48,13 +48,19 @@ describe('the line of a step', () => {
       meter.note({ done, total });
       return meter.progress.percent;
     };
-    assert.deepEqual([after(5, 10), after(6, 20), after(0, 20), after(15, 20), after(30, 20)], [50, 50, 50, 75, 99]);
+    assert.deepEqual(
+      [after(5, 10), after(6, 20), after(0, 20), after(15, 20), after(30, 20)],
+      [50, 50, 50, 75, 99],
+    );
   });
 
   for (const large of [0.1, 0.2, 0.4, 0.5, 0.7, 0.85])
     it(`is within a factor of two at the middle, if 30,000 small files follow after ${large} of the time`, async () => {
       const line = await lineAfter(50, (second) => {
-        const [first, then] = [Math.min(1, second / 100 / large), Math.max(0, second / 100 - large) / (1 - large)];
+        const [first, then] = [
+          Math.min(1, second / 100 / large),
+          Math.max(0, second / 100 - large) / (1 - large),
+        ];
         const files = { done: Math.floor(30_000 * then), total: 30_000 };
         return { done: (3.8 * first + 0.6 * then) * GB, total: 4.4 * GB, files };
       });
@@ -87,7 +93,10 @@ it('the log of pgBackRest gives bytes and files, wherever its pieces end', () =>
     'P02 DETAIL: backup file /d/base/5/2 (bundle 1/0, 512MB, 75.00%) checksum b\n';
   for (let at = 0; at <= log.length; at += 1) {
     let last: Amount | undefined;
-    const read = fileLog({ files: 9, bytes: GB }, (amount) => (last = amount));
+    const read = fileLog(
+      () => ({ files: 9, bytes: GB }),
+      (amount) => (last = amount),
+    );
     read(log.slice(0, at));
     read(log.slice(at));
     assert.deepEqual(last, { done: 1.5 * GB, total: 2 * GB, files: { done: 2, total: 9 } });
@@ -114,7 +123,10 @@ it('a member shows its own replay, until it streams', async () => {
   const progress = new ProgressText({ work: () => Promise.resolve({ mark: second, replay: replay() }) });
   for (; second <= 30; second += 1, await setTimeout(1_000))
     await progress.seeReplay({ ...onlyState('starting'), recovery: 'replays' });
-  assert.match(progress.step(false)?.text ?? '', /^replaying the WAL: \d\d % \(\d+ of 960 MB\), 1\d MB\/s, [34]\d s left$/);
+  assert.match(
+    progress.step(false)?.text ?? '',
+    /^replaying the WAL: \d\d % \(\d+ of 960 MB\), 1\d MB\/s, [34]\d s left$/,
+  );
   await progress.seeReplay({ ...onlyState('standby'), streams: true });
   assert.equal(progress.step(false), undefined);
 });
@@ -130,8 +142,15 @@ it('a step does not pass for advancing if it stands still, or follows a failure'
 
 it('a command says that it waits for a job only if that job is not its own', () => {
   const lineFor = (kind: 'backup' | 'verify', job: Partial<Job>): string =>
-    queueLine({ reports: [{ name: 'pg01', state: 'primary', primaryOf: 1, job }] } as unknown as Coordination, kind, 'a');
-  assert.match(lineFor('backup', { kind: 'backup', request: '' }), /^waiting for the backup that already runs on pg01/);
+    queueLine(
+      { reports: [{ name: 'pg01', state: 'primary', primaryOf: 1, job }] } as unknown as Coordination,
+      kind,
+      ['a'],
+    );
+  assert.match(
+    lineFor('backup', { kind: 'backup', request: '' }),
+    /^waiting for the backup that already runs on pg01/,
+  );
   assert.match(lineFor('verify', { kind: 'backup', request: 'b' }), /the backup .* Your verification begins/);
   assert.equal(lineFor('backup', { kind: 'backup', request: 'a' }), '');
   assert.equal(lineFor('backup', { kind: 'backup' }), '');

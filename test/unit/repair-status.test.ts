@@ -47,7 +47,9 @@ describe('the status of a member that is being repaired', () => {
 
 describe('the status in a major upgrade', () => {
   function dataIn(phase: string, more: readonly Finding[] = []): string {
-    const known = { operations: [{ kind: 'upgrade', phase, orders: [], steps: [] }] } as unknown as Coordination;
+    const known = {
+      operations: [{ kind: 'upgrade', phase, orders: [], steps: [] }],
+    } as unknown as Coordination;
     const all = [finding('nobody-entitled', '', ''), finding('no-primary', '', ''), ...more];
     return firstAnswers({ ...judge(all, plannedIn(known)), members: [] } as unknown as ClusterStatus).data;
   }

@@ -11,11 +11,20 @@ export interface Workload {
   readonly bytes: number;
 }
 
+/** Few enough that other work on files need not queue behind them. */
+const AT_ONCE = 16;
+
 /** Such as `restore file /data/base/5/1259 (112KB, 42.17%)`, or `backup file ... (bundle 1/0, 8KB, 42.17%)`. */
 const FILE_LINE = /[( ]([\d.]+[KMGT]?B), (\d+(?:\.\d+)?)%\)/;
 
-/** Reads the log of one run of pgBackRest, in pieces that may end anywhere. */
-export function fileLog(expected: Workload, onAmount: (amount: Amount) => void): (text: string) => void {
+/**
+ * Reads the log of one run of pgBackRest, in pieces that may end anywhere.
+ * @param workload undefined while it is still being counted
+ */
+export function fileLog(
+  workload: () => Workload | undefined,
+  onAmount: (amount: Amount) => void,
+): (text: string) => void {
   let [rest, files, bytes] = ['', 0, 0];
   return (text) => {
     const lines = (rest + text).split('\n');
@@ -29,6 +38,11 @@ export function fileLog(expected: Workload, onAmount: (amount: Amount) => void):
       [files, share] = [files + 1, Number(percent) / 100];
     }
     if (share === undefined) return;
+    const expected = workload();
+    if (expected === undefined) {
+      onAmount({ done: bytes, files: { done: files, total: files } });
+      return;
+    }
     // pgBackRest knows best what it copies, but its percentage has only two decimals.
     const total = share < 0.01 ? expected.bytes : bytes / share;
     onAmount({ done: bytes, total, files: { done: files, total: Math.max(files, expected.files) } });
@@ -42,12 +56,13 @@ export function fileLog(expected: Workload, onAmount: (amount: Amount) => void):
 export async function changedFiles(data: string, since: number, signal: AbortSignal): Promise<Workload> {
   let [files, bytes] = [0, 0];
   async function visit(path: string): Promise<void> {
-    signal.throwIfAborted();
     const found = await stat(path).catch(() => undefined);
     if (found?.isDirectory() === true) {
       const names = await readdir(path).catch(() => []);
       // A tablespace may have other things beside PostgreSQL's own folder.
-      for (const name of names) if (/^(\d|PG_\d)/.test(name)) await visit(join(path, name));
+      const own = names.filter((name) => /^(\d|PG_\d)/.test(name));
+      for (let at = 0; at < own.length && !signal.aborted; at += AT_ONCE)
+        await Promise.all(own.slice(at, at + AT_ONCE).map((name) => visit(join(path, name))));
     } else if (found !== undefined && found.size > 0 && found.mtimeMs >= since)
       [files, bytes] = [files + 1, bytes + found.size];
   }

@@ -236,9 +236,21 @@ export class PgBackRest {
     signal: AbortSignal,
     fullAt = 0,
   ): Promise<void> {
-    const expected = await changedFiles(this.#options.dataDirectory, isFull ? 0 : fullAt, signal);
+    // The backup does not wait for this count. pgBackRest makes a checkpoint and lists the files meanwhile.
+    let expected: Workload | undefined;
+    const ended = new AbortController();
+    void changedFiles(this.#options.dataDirectory, isFull ? 0 : fullAt, ended.signal).then(
+      (found) => (expected = found),
+    );
     const args = ['backup', `--type=${isFull ? 'full' : 'diff'}`, '--no-expire-auto', ...UNREADABLE];
-    await this.#runLong('make a backup', args, '', fileLog(expected, onAmount), signal, { TZ: zone });
+    await this.#runLong(
+      'make a backup',
+      args,
+      '',
+      fileLog(() => expected, onAmount),
+      signal,
+      { TZ: zone },
+    ).finally(() => ended.abort());
   }
 
   /** Deletes what the permit names, and what an interrupted backup or expiry has left. */
@@ -289,7 +301,13 @@ export class PgBackRest {
     const attempt = (): Promise<void> => {
       // With --delta, pgBackRest keeps the files whose checksums are right.
       const all = [...args, ...places, ...(attempts++ > 0 || isDelta ? ['--delta'] : [])];
-      return this.#runLong(`restore the backup ${label}`, all, data, fileLog(expected, note), signal);
+      return this.#runLong(
+        `restore the backup ${label}`,
+        all,
+        data,
+        fileLog(() => expected, note),
+        signal,
+      );
     };
     await despiteOutages(attempt, signal, () => reached);
   }

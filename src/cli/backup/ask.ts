@@ -37,7 +37,9 @@ export async function ask(
     const open = pending(news);
     // A later request may have replaced this one. Its answer serves both.
     if (open === undefined && answered[kind](news) !== answered[kind](newsOf(known))) return undefined;
-    return kind === 'archive' ? [] : [queueLine(latest, kind, open?.id), lineOf(latest, kind)];
+    return kind === 'archive'
+      ? []
+      : [open ? queueLine(latest, kind, [id, open.id]) : '', lineOf(latest, kind)];
   });
   return found && newsOf(found);
 }
@@ -89,15 +91,14 @@ function jobFor(known: Coordination, kind: keyof typeof NOUNS): MemberReport | u
   );
 }
 
-/** A job that began before the request may lack the newest commits, so it does not answer it. */
-export function queueLine(
-  known: Coordination,
-  kind: keyof typeof NOUNS,
-  request: string | undefined,
-): string {
+/**
+ * A job that began before the request may lack the newest commits, so it does not answer it.
+ * @param own the ids of this command's request, and of one that has replaced it
+ */
+export function queueLine(known: Coordination, kind: keyof typeof NOUNS, own: readonly string[]): string {
   const { name = '', job } = jobFor(known, kind) ?? {};
-  if (job === undefined || request === undefined) return '';
-  if (job.kind === kind && (job.request ?? request) === request) return '';
+  if (job === undefined) return '';
+  if (job.kind === kind && (job.request === undefined || own.includes(job.request))) return '';
   const running = NOUNS[job.kind === 'backup' ? 'backup' : 'verify'];
   return `waiting for the ${running} that already runs on ${name}. Your ${NOUNS[kind]} begins after it`;
 }

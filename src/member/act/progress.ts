@@ -69,13 +69,16 @@ export class ProgressText {
     if (recovery === 'replays') await this.seeWork();
     else if (state !== 'standby' || streams || replayed === undefined) this.reset();
     else if (this.#isDue() && this.#note(replayed, `WAL is replayed up to ${formatPosition(replayed)}`))
- await this.#look();
+      await this.#look();
     // A short replay is not worth a report.
     if (this.text === undefined) this.endSteps();
     else {
- const { at, from = 0n, end = 0n } = this.#replay ?? {};
- this.onProgress('replaying the WAL', at === undefined ? undefined : { done: Number(at - from), total: Number(end - from) });
-}
+      const { at, from = 0n, end = 0n } = this.#replay ?? {};
+      this.onProgress(
+        'replaying the WAL',
+        at === undefined ? undefined : { done: Number(at - from), total: Number(end - from) },
+      );
+    }
   }
 
   /** @returns whether the work has advanced */

@@ -20,7 +20,9 @@ export async function showingReplay<T>(
   const see = (text: string): void => {
     if (isOver) return;
     if (text.includes('redo done at')) {
-onProgress('writing the replayed data'); return; }
+      onProgress('writing the replayed data');
+      return;
+    }
     const names = text.match(/(?<=restored log file ")[\dA-F]{24}/g) ?? [];
     const [first, last] = [names[0], names.at(-1)];
     if (first === undefined || last === undefined) return;

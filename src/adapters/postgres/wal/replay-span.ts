@@ -16,14 +16,16 @@ export interface ReplayPlace {
  */
 export async function replayPlace(dataDirectory: string, current: string): Promise<ReplayPlace | undefined> {
   const folder = join(dataDirectory, WAL);
-  const later = (await namesIn(folder)).filter((name) => SEGMENT_NAME.test(name) && name.slice(8) > current.slice(8));
+  const later = (await namesIn(folder)).filter(
+    (name) => SEGMENT_NAME.test(name) && name.slice(8) > current.slice(8),
+  );
   // Recycled files of an old timeline have the numbers of the new one's segments.
   const names = [...new Map(later.sort().map((name) => [name.slice(8), name])).values()].sort((a, b) =>
     a.slice(8) < b.slice(8) ? -1 : 1,
   );
   let place: ReplayPlace | undefined;
   // The recycled files follow the written ones, and there may be thousands.
-  for (let [low, high] = [0, names.length]; low < high; ) {
+  for (let [low, high] = [0, names.length]; low < high;) {
     const middle = Math.floor((low + high) / 2);
     const name = names[middle] ?? '';
     const path = join(folder, name);

@@ -37,6 +37,7 @@ export function firstAnswers(status: ClusterStatus): FirstAnswers {
     serious.every((one) => one.level === 'note' || isDueToPlannedWork(one));
 
   function writes(): string {
+    if (status.isUpgradePause === true) return 'clients wait for the upgrade';
     if (isOutage) return 'stopped on purpose, for the running job';
     if (harming('writes') === 'no-primary' && mayServeUnseen(members))
       return 'not known: pgcm sees no primary, but a standby still streams';
@@ -50,7 +51,7 @@ export function firstAnswers(status: ClusterStatus): FirstAnswers {
 
   function data(): string {
     if (harming('data')) return `at risk (${harming('data')})`;
-    if (isOutage) return 'the running job looks after it';
+    if (isOutage || status.isUpgradePause === true) return 'the running job looks after it';
     if (serious.some(({ kind }) => kind === 'nobody-entitled'))
       return 'at risk: no running member has every commit';
     if (primary === undefined) return 'not known';

@@ -7,7 +7,7 @@ import { running, stuckOn, type Order } from '../domain/operations/operation.js'
 /** The phases of a major upgrade in which clients are paused, and the members stop and start. */
 const PAUSED_PHASES: readonly string[] = ['pause', 'convert', 'start', 'warm', 'resume'];
 
-function isUpgradePause({ operations }: Partial<Coordination>): boolean {
+export function isUpgradePause({ operations }: Partial<Coordination>): boolean {
   const operation = running(operations);
   return (
     operation?.kind === 'upgrade' &&

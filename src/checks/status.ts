@@ -39,7 +39,7 @@ import type { MoveIn } from '../domain/move/move-in.js';
 import { adviceAfterReturn, describeLostCommits, type LostCommits } from '../domain/replication/recovery.js';
 import { finding, notice, type Finding } from '../domain/checks/finding.js';
 import { losesMajority } from './findings/majority.js';
-import { plannedIn } from './planned-work.js';
+import { isUpgradePause, plannedIn } from './planned-work.js';
 import { doingText, duringRepairs, isUnderRepair } from './repairs.js';
 
 /** The result of `pgcm status`. If a field is undefined, its value is not known. */
@@ -48,6 +48,8 @@ export interface ClusterStatus extends HealthVerdict {
   readonly takenAt: string;
   /** Whether etcd would lose its majority together with the host of the primary. */
   readonly losesMajority?: boolean;
+  /** Set while a major upgrade keeps the clients waiting. */
+  readonly isUpgradePause?: boolean;
   /** What the disks of the members rule out. */
   readonly limits: readonly string[] | undefined;
   /** The published address of the primary. Undefined if it is unknown, or if etcd has no valid address. */
@@ -213,6 +215,7 @@ export async function clusterStatus(
     ),
     takenAt: now().toISOString(),
     losesMajority: losesMajority(facts),
+    ...(isUpgradePause(known) && { isUpgradePause: true }),
     backups: backups.picture,
     limits: valueOf(facts.coordination)?.reports.flatMap(({ name, limits = [] }) =>
       limits.map(({ text }) => oneLine(`${name}: ${text}`)),

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { firstAnswers } from '../../src/checks/answers.js';
-import { plannedIn } from '../../src/checks/planned-work.js';
+import { isUpgradePause, plannedIn } from '../../src/checks/planned-work.js';
 import { busyWith, doingText, duringRepairs, isUnderRepair } from '../../src/checks/repairs.js';
 import type { ClusterStatus } from '../../src/checks/status.js';
 import { finding, notice, type Finding } from '../../src/domain/checks/finding.js';
@@ -51,11 +51,19 @@ describe('the status in a major upgrade', () => {
       operations: [{ kind: 'upgrade', phase, orders: [], steps: [] }],
     } as unknown as Coordination;
     const all = [finding('nobody-entitled', '', ''), finding('no-primary', '', ''), ...more];
-    return firstAnswers({ ...judge(all, plannedIn(known)), members: [] } as unknown as ClusterStatus).data;
+    return firstAnswers({
+      ...judge(all, plannedIn(known)),
+      members: [],
+      isUpgradePause: isUpgradePause(known),
+    } as unknown as ClusterStatus).data;
   }
 
   it('sees no risk in the pause alone', () => {
     for (const phase of ['pause', 'convert', 'start']) assert.doesNotMatch(dataIn(phase), /at risk/);
+  });
+
+  it('sees none in a problem that has nothing to do with the data', () => {
+    assert.doesNotMatch(dataIn('start', [finding('not-checked', 'pg01', '')]), /at risk/);
   });
 
   it('sees a risk before the pause, or if there is another cause', () => {

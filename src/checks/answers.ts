@@ -81,5 +81,10 @@ export function firstAnswers(status: ClusterStatus): FirstAnswers {
     return hasSuccessor && serious.every(isHarmless) ? 'should work' : 'may not work';
   }
 
-  return { writes: writes(), data: data(), failover: failover(), isFailoverBlocked: blocker !== '' };
+  return {
+    writes: writes(),
+    data: data(),
+    failover: failover(),
+    isFailoverBlocked: blocker !== '' && !isOutage,
+  };
 }

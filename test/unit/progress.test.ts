@@ -10,6 +10,7 @@ import { onlyState } from '../../src/member/observe/local-view.js';
 import { showingReplay } from '../../src/operations/backup/replay-progress.js';
 import { Meter, progressLine, withSteps, type Amount } from '../../src/util/tasks/progress.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { outstandingJob } from '../../src/cli/backup/wait.js';
 
 useVirtualTime({ limit: 3_600_000 });
 
@@ -121,8 +122,10 @@ it('a member shows its own replay, until it streams', async () => {
   let second = 0;
   const replay = () => ({ at: BigInt(second * 16 * MB), end: BigInt(60 * 16 * MB) });
   const progress = new ProgressText({ work: () => Promise.resolve({ mark: second, replay: replay() }) });
-  for (; second <= 30; second += 1, await setTimeout(1_000))
+  for (; second <= 30; second += 1) {
+    await setTimeout(1_000);
     await progress.seeReplay({ ...onlyState('starting'), recovery: 'replays' });
+  }
   assert.match(
     progress.step(false)?.text ?? '',
     /^replaying the WAL: \d\d % \(\d+ of 960 MB\), 1\d MB\/s, [34]\d s left$/,
@@ -154,4 +157,17 @@ it('a command says that it waits for a job only if that job is not its own', () 
   assert.match(lineFor('verify', { kind: 'backup', request: 'b' }), /the backup .* Your verification begins/);
   assert.equal(lineFor('backup', { kind: 'backup', request: 'a' }), '');
   assert.equal(lineFor('backup', { kind: 'backup' }), '');
+});
+
+it('backup wait lasts through the first backup and its verification, and ends at a failure', () => {
+  const now = Date.parse('2030-01-01T12:00:00Z');
+  const [at, day] = [new Date(now).toISOString(), 86_400_000];
+  const backup = { repository: 'r', isOn: true, every: day, offset: 0, fullEvery: 7 * day, verifyEvery: day };
+  const jobAt = (backups: object): string | undefined =>
+    outstandingJob({ reports: [], spec: { backup }, backups } as unknown as Coordination, now);
+  const state = { repository: 'r', backups: [{ label: 'F', isFull: true, startedAt: at, endedAt: at }] };
+  assert.equal(jobAt({}), 'backup');
+  assert.equal(jobAt({ state }), 'verify');
+  assert.equal(jobAt({ state, verified: { repository: 'r', last: { at, problem: '' } } }), undefined);
+  assert.equal(jobAt({ state: { ...state, backups: [], last: { at, problem: 'full' } } }), undefined);
 });

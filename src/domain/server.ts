@@ -253,7 +253,12 @@ export interface Server {
    * be stopped.
    * @throws PgcmError `refused` if only a copy can repair the data
    */
-  rewind(from: Upstream, signal: AbortSignal, permit: ReplacePermit): Promise<void>;
+  rewind(
+    from: Upstream,
+    signal: AbortSignal,
+    permit: ReplacePermit,
+    onProgress?: (progress: CopyProgress) => void,
+  ): Promise<void>;
 
   /**
    * Starts PostgreSQL as a standby, even if it was a primary before. Waits up to a few seconds for PostgreSQL to accept

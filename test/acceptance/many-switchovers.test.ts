@@ -57,9 +57,13 @@ describe(`${count} switchovers in a row, on installed hosts with backups`, () =>
   }
 
   it('cost clients no error and no commit', async (t) => {
-    await hosts.check('app1', 'cat >/root/sessions.sh && systemd-run --unit=busy-sessions sh /root/sessions.sh', {
-      input: BUSY_SESSIONS,
-    });
+    await hosts.check(
+      'app1',
+      'cat >/root/sessions.sh && systemd-run --unit=busy-sessions sh /root/sessions.sh',
+      {
+        input: BUSY_SESSIONS,
+      },
+    );
     t.after(() => hosts.check('app1', 'systemctl stop busy-sessions'));
     // Only the packet rule protects clients that cancel statements, or reach the limit of their role.
     await (withoutNftables ? switchOften() : withCrowd(hosts, switchOften));

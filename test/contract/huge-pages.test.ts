@@ -28,7 +28,8 @@ describe('the buffers of a server without huge pages', () => {
     const pages = await missing(server, size * MB);
     assert.ok(2 * pages > size && 2 * pages < 1.2 * size, `${pages} pages`);
     const { facts } = await realFacts({ pg01: server }, (found) => ({ ...found, missingHugePages: pages }));
-    const { weight, wayOut } = statusFindings(facts).find(({ kind }) => kind === 'huge-pages') ?? assert.fail();
+    const { weight, wayOut } =
+      statusFindings(facts).find(({ kind }) => kind === 'huge-pages') ?? assert.fail();
     assert.deepEqual([weight, /nr_hugepages = (\d+)/.exec(wayOut)?.[1]], ['notice', String(pages)]);
   });
 

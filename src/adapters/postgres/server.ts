@@ -279,9 +279,14 @@ export class PostgresServer implements Server {
     return work({ query: (sql) => this.#checking.query(sql, signal) }, state.isGuarded);
   }
 
-  async rewind(from: Upstream, signal: AbortSignal, permit: ReplacePermit): Promise<void> {
+  async rewind(
+    from: Upstream,
+    signal: AbortSignal,
+    permit: ReplacePermit,
+    onProgress?: (progress: CopyProgress) => void,
+  ): Promise<void> {
     await this.#endOrphans(signal);
-    await this.archive.during(() => rewind(this.#options, from, signal, permit));
+    await this.archive.during(() => rewind(this.#options, from, signal, permit, onProgress));
   }
 
   async keepSlots(

@@ -242,7 +242,11 @@ export class DataRepair {
     if (isKept || needsCopy || !mayRewind) return this.#copy(permit, primary, stopped, signal);
     try {
       this.#onProgress('rewinding the data');
-      await this.#transfer(signal, (on) => server.rewind(upstreamOf(shared, primary), on, permit));
+      const onCopy = ({ copied, total }: CopyProgress): void => {
+        if (copied < total) this.#onProgress('rewinding the data', { done: copied, total });
+        else this.#onProgress('syncing the files');
+      };
+      await this.#transfer(signal, (on) => server.rewind(upstreamOf(shared, primary), on, permit, onCopy));
       await observer.commits.forget();
       log.info(
         events.nativeRepaired,

@@ -241,7 +241,7 @@ export class DataRepair {
     const mayRewind = allowed.rewind && !hasUnsettledRefresh(shared.coordination);
     if (isKept || needsCopy || !mayRewind) return this.#copy(permit, primary, stopped, signal);
     try {
-      this.#onProgress('rewinding the data');
+      this.#onProgress('preparing the rewind');
       const onCopy = ({ copied, total }: CopyProgress): void => {
         if (copied < total) this.#onProgress('rewinding the data', { done: copied, total });
         else this.#onProgress('syncing the files');

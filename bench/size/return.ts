@@ -38,6 +38,7 @@ export async function bootAndRejoin(
   await playground.start(host);
   const boot = { host, phase: 'boot', ms: Math.round(machineClock() - from) };
   const phases = await watchPhases(playground, [host], () => streams);
+  if (!phases.some(({ phase }) => phase === 'pg_rewind')) throw new Error(`${host} has needed no rewind`);
   return { streams_ms: Math.round((await streams) - from), phases: [boot, ...phases] };
 }
 

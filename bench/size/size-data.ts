@@ -85,10 +85,17 @@ export function makeDirty(playground: Playground, primary: string): Promise<void
   return runLong(playground, primary, psql('app'), `checkpoint; ${DIRTY}`);
 }
 
-/** Cuts the power in the middle of a large UPDATE, so that the primary has WAL that its standbys lack. */
+/** Quick standbys may have all that was flushed. So the walsenders are frozen first, and one more commit stays behind. */
+const DIVERGE = `\\o | xargs kill -STOP
+  select pid from pg_stat_replication;
+  \\o
+  set synchronous_commit = local; insert into hot values (0, 0, '');`;
+
+/** Cuts the power in the middle of a large UPDATE, when the primary has WAL that its standbys lack. */
 export async function killWhileWriting(playground: Playground, primary: string): Promise<void> {
   const writing = runLong(playground, primary, psql('app'), `${DIRTY};`.repeat(1_000)).catch(() => undefined);
   await delay(400);
+  await runLong(playground, primary, [...psql('app'), '-At'], DIVERGE);
   await playground.kill(primary);
   await writing;
 }

@@ -153,6 +153,8 @@ export interface CopyProgress {
   readonly copied: number;
   /** The estimated size of all data, in bytes. The estimate can be too low while clients write. */
   readonly total: number;
+  /** The same as a number of files, if that is known. */
+  readonly files?: { readonly done: number; readonly total: number };
 }
 
 /**

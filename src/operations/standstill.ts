@@ -40,7 +40,7 @@ export class StandstillWatch {
     const isQuiet =
       kind === 'import'
         ? importTrouble === ''
-        : (kind === 'restore' || kind === 'upgrade') && orders.length > 0;
+        : orders.some((order) => kind === 'restore' || kind === 'upgrade' || order.kind === 'confirm');
     return still < LIMITS[isQuiet ? 'quiet' : 'usual'] ? undefined : { step: steps.length, members: awaited };
   }
 }

@@ -15,6 +15,7 @@ import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
 import type { CopyProgress } from '../../src/domain/server.js';
+import { CopiedFiles } from '../../src/adapters/postgres/data/copied-files.js';
 import { copy } from '../../src/adapters/postgres/data/copy.js';
 import { create } from '../../src/adapters/postgres/data/create.js';
 import { findProcesses, DATA_DIRECTORY_VARIABLE } from '../../src/adapters/postgres/process/processes.js';
@@ -67,6 +68,12 @@ describe('copying the data of the primary', () => {
     await copyData(never, (progress) => seen.push(progress));
     const last = seen.at(-1) ?? assert.fail('no progress was reported');
     assert.ok(last.copied > 1_000_000 && last.copied <= last.total);
+    // The last report can come before the first count has ended, but knows how many files there are.
+    const base = join(primary.options.dataDirectory, 'base');
+    const files = readdirSync(base).flatMap((database) => readdirSync(join(base, database))).length;
+    assert.ok(Math.abs((last.files?.total ?? 0) - files) < 10, JSON.stringify([last, files]));
+    const counted = new CopiedFiles(member.options.dataDirectory, files);
+    await eventually(() => counted.look().done > files - 10);
     assert.deepEqual(
       readdirSync(member.folder).filter((name) => name.startsWith('data')),
       ['data'],

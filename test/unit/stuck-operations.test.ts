@@ -191,6 +191,15 @@ describe('an operation whose member runs', () => {
     assert.deepEqual(await cluster.after(HOUR), STUCK);
   });
 
+  it('has hours for the checkpoint before a restart', async (t) => {
+    const cluster = await during(
+      t,
+      { ...restart, phase: 'spare', ...ordered('confirm', 'pg03') } as Operation,
+      {},
+    );
+    assert.deepEqual([await cluster.after(5 * HOUR), await cluster.after(HOUR)], [WORKS, STUCK]);
+  });
+
   it('an import that waits for its source gets stuck too', async (t) => {
     const cluster = await during(t, operationOf('import', { phase: 'work', flags: ['copy'] }), {});
     const worksBesideBackups = [false, true];

@@ -286,11 +286,11 @@ export class DataRepair {
     const { member, server, shared, orders, chronicle, onReport, log } = this.#options;
     const began = monotonic();
     if (!this.#isRetry()) log.info(events.nativeCopy, { primary }, `copying the data of ${primary}`);
-    const onProgress = ({ copied, total }: CopyProgress): void => {
+    const onProgress = ({ copied, total, files }: CopyProgress): void => {
       const percent = Math.min(99, Math.floor((100 * copied) / Math.max(total, 1)));
       orders?.answerWithoutData();
       onReport(local, copyText(primary, percent, total));
-      if (copied < total) this.#onProgress('copying the data', { done: copied, total });
+      if (copied < total) this.#onProgress('copying the data', { done: copied, total, files });
       else this.#onProgress('syncing the files');
     };
     this.#onProgress('preparing the copy');

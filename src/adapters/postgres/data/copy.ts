@@ -21,6 +21,7 @@ import { programOf, reasonIn, runOnData } from '../process/programs.js';
 import { advanceSlot } from '../slots/own-slot.js';
 import { beginOf, SEGMENT_NAME } from '../wal/wal-segment.js';
 import { BackgroundJob } from '../../../util/tasks/background-job.js';
+import { CopiedFiles, DATABASE_FILES } from './copied-files.js';
 import { dropOldData } from './old-data.js';
 import { replaceData } from './replace-data.js';
 import { makeStandby } from '../settings/settings.js';
@@ -143,6 +144,8 @@ interface Places {
   /** Undefined if the WAL goes into the data directory. */
   readonly wal: string | undefined;
   readonly segmentSize: number;
+  /** See `DATABASE_FILES`. */
+  readonly files: number;
 }
 
 async function choosePlaces(
@@ -152,10 +155,11 @@ async function choosePlaces(
   signal: AbortSignal,
 ): Promise<Places> {
   const patient = { ...options, local: { ...options.local, timeout: SIZE_LIMIT } };
-  const shape = z.object({ found: tablespacesShape, segmentSize: z.int() });
-  const { found, segmentSize } = await askMember(patient, from, shape, signal, {
+  const shape = z.object({ found: tablespacesShape, segmentSize: z.int(), files: z.int() });
+  const { found, segmentSize, files } = await askMember(patient, from, shape, signal, {
     segmentSize: `pg_size_bytes(current_setting('wal_segment_size'))`,
     found: SIZED_TABLESPACES,
+    files: DATABASE_FILES,
   });
   const layout = await wantedLayout(options);
   const tablespaces: Places['tablespaces'][number][] = [];
@@ -165,7 +169,7 @@ async function choosePlaces(
       place: await placeFor(options, data, one.part, layout.get(one.part) ?? one.location),
     });
   const wal = layout.get(WAL);
-  return { tablespaces, segmentSize, wal: wal && (await placeFor(options, data, WAL, wal)) };
+  return { tablespaces, segmentSize, files, wal: wal && (await placeFor(options, data, WAL, wal)) };
 }
 
 function placeArguments({ tablespaces, wal }: Places): readonly string[] {
@@ -196,6 +200,7 @@ async function runBackup(
   const how = ['-X', 'stream', '-c', 'fast', '--progress', ...(syncsAtOnce ? ['--no-sync'] : [])];
   const refusal = new AbortController();
   const saving = new BackgroundJob();
+  const files = new CopiedFiles(folder, target.files);
   let checking: Promise<void> | undefined;
   let last: CopyProgress | undefined;
   const timeout = { advancing: {}, gaugeFrom: (effort: Gauge): Gauge => copyGauge(() => last, effort) };
@@ -203,7 +208,7 @@ async function runBackup(
     const progress = parseProgress(text);
     if (progress === undefined) return;
     last = progress;
-    onProgress(phaseOf(progress, /, (\d+)\/\1 tablespace/.test(text)));
+    onProgress({ ...phaseOf(progress, /, (\d+)\/\1 tablespace/.test(text)), files: files.look() });
     // After an error, the next report tries again.
     saving.start((on) => saveSlot(options, from, target, on).catch(() => undefined));
     checking ??= checkRoom(target, progress).catch((error: unknown) => refusal.abort(error));

@@ -26,6 +26,10 @@ export function plannedIn(known: Partial<Coordination>): (found: Finding) => boo
   const away = [
     ...(spec?.members ?? []).flatMap(({ name, maintenance }) => (maintenance ? name : [])),
     ...ordered('restart', 'restart-services', 'rebuild'),
+    // The order has been answered by then.
+    ...(operation?.kind === 'rebuild' && operation.phase === 'start' && stuckOn(operation) === undefined
+      ? [operation.spared]
+      : []),
     // A new member copies the data. A standby that replays instead of streaming could do so for ever.
     ...reports.flatMap(({ name, state, progress, step }) =>
       (progress === undefined && step?.advances !== true) || state === 'standby' ? [] : name,

@@ -38,6 +38,7 @@ import { duringMove } from './during-move.js';
 import type { MoveIn } from '../domain/move/move-in.js';
 import { adviceAfterReturn, describeLostCommits, type LostCommits } from '../domain/replication/recovery.js';
 import { finding, notice, type Finding } from '../domain/checks/finding.js';
+import { duringPromotion } from './during-promotion.js';
 import { losesMajority } from './findings/majority.js';
 import { isUpgradePause, plannedIn } from './planned-work.js';
 import { doingText, duringRepairs, isUnderRepair } from './repairs.js';
@@ -193,7 +194,10 @@ export async function clusterStatus(
   const all = [
     ...operationNotes(known),
     ...backups.notes.map((text) => notice('backup', '', text)),
-    ...findings,
+    ...duringPromotion(
+      findings,
+      entitlement?.kind === 'record' ? entitlement.record.claim?.member : undefined,
+    ),
     ...expiryProblems(ends, now().getTime()),
     ...(await missingSiteCertificates((facts.hosts && valueOf(facts.hosts)) ?? [], members, () =>
       ask(sources.hasVip, 'etcd', timeouts.etcd, signal).then(valueOf),

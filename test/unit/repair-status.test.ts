@@ -1,12 +1,14 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { firstAnswers } from '../../src/checks/answers.js';
+import { duringPromotion } from '../../src/checks/during-promotion.js';
 import { isUpgradePause, plannedIn } from '../../src/checks/planned-work.js';
 import { busyWith, doingText, duringRepairs, isUnderRepair } from '../../src/checks/repairs.js';
 import type { ClusterStatus } from '../../src/checks/status.js';
 import { finding, notice, type Finding } from '../../src/domain/checks/finding.js';
 import { isWell, judge } from '../../src/domain/checks/verdict.js';
 import type { Coordination, MemberReport } from '../../src/domain/cluster/coordination.js';
+import { operationOf } from '../support/operations.js';
 
 const text = 'rewinding the data: 12 s so far';
 const found = [
@@ -38,10 +40,31 @@ describe('the status of a member that is being repaired', () => {
     assert.deepEqual([status.findings[0]?.severity, busyWith(status)], ['warning', undefined]);
   });
 
+  it('raises no alarm while the new copy of a rebuild starts', () => {
+    const isPlanned = (phase: string): boolean =>
+      plannedIn({ operations: [operationOf('rebuild', { phase, spared: 'pg03' })] })(
+        finding('member-down', 'pg03', ''),
+      );
+    assert.deepEqual([isPlanned('spare'), isPlanned('start')], [false, true]);
+  });
+
   it('hides no other problem', () => {
     assert.equal(busyWith(statusOf({}, [finding('member-down', 'pg02', '')])), undefined);
     assert.equal(busyWith(statusOf({}, [finding('disk-fault', 'pg03', '')])), undefined);
     assert.equal(busyWith(statusOf({ state: 'standby' })), undefined);
+  });
+});
+
+describe('the status in a failover', () => {
+  it('advises waiting for the promotion before anything else that a promotion cures', () => {
+    const all = [
+      finding('clients-held', 'app1', '', 'start a primary'),
+      finding('no-answer', 'pg02', '', 'boot it'),
+    ];
+    assert.deepEqual(duringPromotion(all, undefined), all);
+    const [held, lost] = duringPromotion(all, 'pg01').map(({ wayOut }) => wayOut);
+    assert.match(held ?? '', /^wait .* pg01 is being promoted.*: start a primary$/);
+    assert.equal(lost, 'boot it');
   });
 });
 

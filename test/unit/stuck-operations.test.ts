@@ -192,11 +192,7 @@ describe('an operation whose member runs', () => {
   });
 
   it('has hours for the checkpoint before a restart', async (t) => {
-    const cluster = await during(
-      t,
-      { ...restart, phase: 'spare', ...ordered('confirm', 'pg03') } as Operation,
-      {},
-    );
+    const cluster = await during(t, { ...restart, phase: 'spare', ...ordered('confirm', 'pg03') }, {});
     assert.deepEqual([await cluster.after(5 * HOUR), await cluster.after(HOUR)], [WORKS, STUCK]);
   });
 

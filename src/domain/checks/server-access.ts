@@ -135,7 +135,7 @@ export const isCuredByRestart = (error: string): boolean => LOST_MEMORY.test(err
 export function cureOf(error: string, member: string): string | undefined {
   if (isCuredByRestart(error))
     return (
-      "PostgreSQL's files in /dev/shm were removed, and only a restart brings them back. In a native cluster, run: pgcm restart. " +
+      "PostgreSQL's files in /dev/shm were removed, and only a restart brings them back. In a native cluster, unless a failover has restarted it by now, run: pgcm restart. " +
       'The usual cause is systemd-logind: set RemoveIPC=no in /etc/systemd/logind.conf'
     );
   return DAMAGE.test(error)

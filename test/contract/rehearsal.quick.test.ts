@@ -94,7 +94,7 @@ describe('what a standby tries on itself', () => {
       [
         'database : the role clerk loads the library absent, which is not installed',
         'library postgres: the library $libdir/lost is not installed',
-        'database the shop: could not access file "gone": No such file or directory',
+        'database the shop: could not access file "gone": No such file or directory (SQLSTATE 58P01)',
       ],
     );
     await primary.ask(`DROP ROLE clerk; ALTER DATABASE "the shop" RESET ALL; DROP EXTENSION hstore`);

@@ -49,7 +49,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'postgresql',
     [
-      'server-(?!archive|own-archive|first-rules).*|repair-power-cuts|huge-pages',
+      'server-(?!archive|own-archive|first-rules).*|repair-power-cuts|huge-pages|audit-log|native-receiver-timeout',
       'postgres(-.*)?|disk-probe|wal-(disk|sectors)|login-probes|stop-postgres',
     ],
     postgres(

@@ -7,7 +7,7 @@ import { monotonic } from '../../util/time/clock.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { CommandOutput } from '../context.js';
 import { localTime } from '../../util/text/times.js';
-import { parseCopyText } from '../../domain/cluster/doing.js';
+import { isIdleText, parseCopyText } from '../../domain/cluster/doing.js';
 import { progressLine } from '../../util/tasks/progress.js';
 
 interface Watcher {
@@ -100,11 +100,11 @@ function waitLine(operation: Operation, { reports, runner }: Coordination): stri
   const { phase, waitsFor } = operation;
   if (runner === undefined) return 'waiting until pgcm supervise on a member takes the operation';
   if (phase === '') return `waiting until ${waitsFor || 'another operation has ended'}`;
-  const doing = watchedIn(operation, reports)?.doing;
+  const { doing = '' } = watchedIn(operation, reports) ?? {};
   const working = reports.flatMap(({ name, progress }) =>
     progress === undefined ? [] : `${name}: ${progress}`,
   );
-  const details = [doing ?? [], working].flat().join('; ');
+  const details = [doing === '' || isIdleText(doing) ? [] : doing, working].flat().join('; ');
   return waitsFor && `waiting until ${waitsFor}${details && ` (${details})`}`;
 }
 

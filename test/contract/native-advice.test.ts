@@ -145,7 +145,7 @@ describe('a primary without transaction IDs', () => {
         SET LOCAL log_min_messages = error; SET LOCAL client_min_messages = error; PERFORM txid_current(); ROLLBACK; END LOOP; END $$`);
     await assert.rejects(useIds(100_000), { code: '54000' });
 
-    const said = await statusWith(primary, /run out of transaction IDs.*VACUUM/);
+    const said = await statusWith(primary, /transaction IDs are used up.*slot forgotten.*vacuumdb --all/);
     assert.doesNotMatch(said, /rebuild|cannot begin a session|^All is well/);
     await primary.ask(`SELECT pg_drop_replication_slot('forgotten')`);
     const writes = async (): Promise<boolean> => {

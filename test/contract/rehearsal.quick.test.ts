@@ -90,7 +90,7 @@ describe('what a standby tries on itself', () => {
       `CREATE EXTENSION hstore; UPDATE pg_proc SET probin = '$libdir/lost' WHERE proname = 'akeys'`,
     );
     assert.deepEqual(
-      (await found()).split('\n').map((line) => line.slice(0, 80)),
+      (await found()).split('\n').map((line) => line.slice(0, 100)),
       [
         'database : the role clerk loads the library absent, which is not installed',
         'library postgres: the library $libdir/lost is not installed',

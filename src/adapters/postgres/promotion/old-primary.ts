@@ -99,11 +99,13 @@ export class LocalOldPrimary implements OldPrimary {
     this.#senders = NO_SENDERS;
     this.#onStop();
     for (const archiver of this.#archivers.filter(isAlive)) yieldProcessor(archiver);
-    const watch = new ShutdownWatch(this.#options.dataDirectory, this.#checkpointer);
+    const watch = new ShutdownWatch(this.#checkpointer, limit);
     this.#checkpointer = this.lastCut = undefined;
     const onLate = (): void => watch.noteCut();
-    const isClean = await stopWithin(this.#options, limit, senders, signal, { giveWay, onLate });
-    if (!isClean) this.lastCut = await watch.result();
+    const isClean = await stopWithin(this.#options, limit, senders, signal, { giveWay, onLate }).finally(() =>
+      watch.end(),
+    );
+    if (!isClean) this.lastCut = watch.cut;
     return isClean;
   }
 }

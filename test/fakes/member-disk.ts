@@ -84,7 +84,7 @@ export class MemberDisk {
     };
     this.put(
       'answer',
-      JSON.stringify({ ...wal, found: [], segmentSize: 2 ** 24, hasTargets: true, ...change }),
+      JSON.stringify({ ...wal, found: [], segmentSize: 2 ** 24, files: 0, hasTargets: true, ...change }),
     );
   }
 

@@ -1,5 +1,6 @@
 import type { ClientGroup } from '../../../domain/checks/checkup.js';
 import { textOf, type Connection } from '../client/connection.js';
+import { clientIn } from './backend-row.js';
 
 /** A proxy needs a moment to report a new backend as its own, so the youngest connections are left out. */
 const CLIENTS = `
@@ -12,10 +13,7 @@ const CLIENTS = `
 
 export async function clients(connection: Connection): Promise<readonly ClientGroup[]> {
   return (await connection.query(CLIENTS)).map((row) => ({
-    user: textOf(row['usename']),
-    database: textOf(row['datname']),
-    application: textOf(row['application_name']),
-    address: textOf(row['address']),
+    ...clientIn(row),
     pids: textOf(row['pids']).split(' ').map(Number),
   }));
 }

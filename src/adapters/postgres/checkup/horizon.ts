@@ -1,5 +1,6 @@
 import { holderKinds, type HorizonHolder, type IdAge } from '../../../domain/checks/checkup.js';
 import { textOf, type Connection } from '../client/connection.js';
+import { clientIn } from './backend-row.js';
 
 /** PostgreSQL ignores a database whose DROP was interrupted. Its connection limit is -2. */
 const oldest = (age: string): string => `
@@ -50,10 +51,7 @@ export async function horizonHolders(connection: Connection): Promise<readonly H
     kind: holderKinds.find((kind) => kind === row['kind']) ?? 'reader',
     pid: Number(row['pid']),
     gid: textOf(row['gid']),
-    user: textOf(row['usename']),
-    database: textOf(row['datname']),
-    application: textOf(row['application_name']),
-    address: textOf(row['address']),
+    ...clientIn(row),
     xminAge: Number(row['xmin_age']),
   }));
 }

@@ -1,5 +1,6 @@
 import { blockerKinds, type LockBlocker } from '../../../domain/checks/checkup.js';
 import { textOf, type Connection } from '../client/connection.js';
+import { clientIn } from './backend-row.js';
 
 const MOST_WAITERS = 1_000;
 const MOST_BLOCKERS = 20;
@@ -54,10 +55,7 @@ export async function lockBlockers(connection: Connection): Promise<readonly Loc
     kind: blockerKinds.find((kind) => kind === row['kind']) ?? 'transaction',
     pid: Number(row['pid']),
     gid: textOf(row['gid']),
-    user: textOf(row['usename']),
-    database: textOf(row['datname']),
-    application: textOf(row['application_name']),
-    address: textOf(row['address']),
+    ...clientIn(row),
     age: Math.round(Number(row['age'])),
     state: textOf(row['state']),
     query: textOf(row['query']),

@@ -9,6 +9,7 @@ import { ARCHIVE_COMMAND, type BackupPolicy } from '../../src/domain/backup/back
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { mayExpire } from '../../src/domain/permits/expiry.js';
 import { LocalBackups } from '../../src/operations/backup/local.js';
+import { Flush } from '../../src/operations/backup/flush.js';
 import type { TaskParts } from '../../src/operations/backup/tasks.js';
 import { BINARIES } from './binaries.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
@@ -34,6 +35,10 @@ describe('the backups of one server without daemons', () => {
     const client = await server.connect();
     const { rows } = await client.query<unknown[]>({ text, rowMode: 'array' }).finally(() => client.end());
     return String(rows[0]?.[0]);
+  }
+  async function flush(): Promise<void> {
+    const request = new Flush('', backups);
+    while ((await request.follow(signal)) !== undefined);
   }
   const backUp = async (isFull: boolean) =>
     labels.push(await backups.backUp(isFull, () => undefined, signal));
@@ -68,7 +73,7 @@ describe('the backups of one server without daemons', () => {
     await tool.createStanza(signal);
     await ask('CREATE TABLE goods AS SELECT 1 AS id');
     earliest = await ask('SELECT pg_walfile_name(pg_switch_wal())');
-    await backups.flush(signal);
+    await flush();
     for (const isFull of [true, true, false]) await backUp(isFull);
     writeFileSync(
       join(server.data, await ask(`SELECT pg_relation_filepath('goods')`)),
@@ -114,7 +119,7 @@ describe('the backups of one server without daemons', () => {
   it('a verification fails if its replay ends in the last segment, or before it', async () => {
     await ask('CREATE TABLE later AS SELECT generate_series(1, 1000)');
     const name = await ask('SELECT pg_walfile_name(pg_current_wal_lsn())');
-    await backups.flush(signal);
+    await flush();
     const fetched = join(folder.path, name);
     await tool.fetch(name, fetched, await ask('SHOW data_directory'), signal);
     const stored =

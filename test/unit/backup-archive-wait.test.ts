@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { untilArchived } from '../../src/operations/backup/archive-end.js';
-import { untilDelivered, untilLeft } from '../../src/operations/backup/spool-wait.js';
+import { undelivered, untilLeft } from '../../src/operations/backup/spool-wait.js';
 import { PLACEHOLDER } from '../../src/adapters/postgres/wal/histories.js';
 import type { ServerOptions } from '../../src/adapters/postgres/options.js';
 import { historyName, walFileName } from '../../src/adapters/postgres/wal/timeline-history.js';
@@ -62,10 +62,10 @@ describe('the wait for the spool', () => {
       [segment(17, 5n)]: '',
     });
     for (const name of [historyName(17), segment(17, 5n)]) {
-      assert.equal(await untilDelivered(options, spool, 17, 0, signal), false);
+      assert.ok((await undelivered(options, spool, 17)).includes(name));
       await spool.remove(mayUnspoolDelivered({ accepted: name }));
     }
-    assert.equal(await untilDelivered(options, spool, 17, 0, signal), true);
+    assert.deepEqual(await undelivered(options, spool, 17), []);
   });
 
   it('leaves a file to the spool that has it', async () => {

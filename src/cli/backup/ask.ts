@@ -19,12 +19,13 @@ const answered: Readonly<Record<BackupRequest['kind'], (news: BackupNews) => str
 
 /**
  * Asks the cluster for a backup or the like, and shows the progress. The work goes on without this command.
- * @returns the news with the answer, or undefined after `limit`
+ * @param followsBacklog for the kind `archive`: shows the archiver's progress, and so waits while that advances
+ * @returns the news with the answer, or undefined after `limit` without progress
  */
 export async function ask(
   context: Context,
   { etcd, known }: Opened,
-  { kind, isFull }: Pick<BackupRequest, 'kind' | 'isFull'>,
+  { kind, isFull, followsBacklog }: Pick<BackupRequest, 'kind' | 'isFull'> & { followsBacklog?: boolean },
   limit: Milliseconds = Infinity,
 ): Promise<BackupNews | undefined> {
   const pending = (news: BackupNews): BackupRequest | undefined =>
@@ -38,7 +39,7 @@ export async function ask(
     // A later request may have replaced this one. Its answer serves both.
     if (open === undefined && answered[kind](news) !== answered[kind](newsOf(known))) return undefined;
     return kind === 'archive'
-      ? []
+      ? [(followsBacklog === true && news.state?.flushing) || '']
       : [open ? queueLine(latest, kind, [id, open.id]) : '', lineOf(latest, kind)];
   });
   return found && newsOf(found);
@@ -47,7 +48,7 @@ export async function ask(
 /**
  * Prints each of the lines whenever it changes.
  * @param linesOf returns undefined when the wait is over
- * @returns the state at that time, or undefined after `limit`
+ * @returns the state at that time, or undefined if no line has changed for `limit`
  */
 export async function watchJobs(
   { config, log, signal, stdout, stderr }: Context,
@@ -59,15 +60,17 @@ export async function watchJobs(
   const [latest, ended] = [new Latest<Coordination | undefined>(undefined), new AbortController()];
   const following = coordinationStore(etcd, config, log).follow((found) => latest.set(found), ended.signal);
   try {
-    const end = monotonic() + limit;
+    let end = monotonic() + limit;
     for (const shown: string[] = []; !signal.aborted; await latest.changed(1_000, signal)) {
       if (monotonic() > end) return undefined;
       if (latest.value === undefined) continue;
       const lines = linesOf(latest.value);
       if (lines === undefined) return latest.value;
       for (const [at, line] of lines.entries())
-        if (line !== '' && line !== shown[at])
+        if (line !== '' && line !== shown[at]) {
           (config.json ? stderr : stdout).write(`  ${oneLine((shown[at] = line))}\n`);
+          end = monotonic() + limit;
+        }
     }
     if (isLong) stderr.write('The work goes on. For its result, run: pgcm backup list\n');
     throw signal.reason;

@@ -2,6 +2,7 @@ import type { Own } from '../../operations/restore/route.js';
 import type { Repository } from '../../domain/backup/backup.js';
 import { describeSurplus } from '../../domain/backup/backup-retention.js';
 import { newsOf } from '../../domain/backup/backup-schedule.js';
+import { lacksWalFor } from '../../domain/backup/backup-standing.js';
 import { PgcmError } from '../../domain/errors.js';
 import { describeTarget, targetText, type Target } from '../../domain/backup/restore-target.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -25,7 +26,7 @@ import type { KindRequests } from '../../domain/operations/requests.js';
 
 type Context = CommandContext<'restore'>;
 
-/** A restore goes on without the last WAL if the primary cannot archive it within this time. */
+/** A restore goes on without the last WAL if the primary shows no progress with it for this long. */
 const FLUSH_LIMIT: Milliseconds = 30_000;
 
 export const run: Command<'restore'> = (context) => unlessRefused(context, restore(context));
@@ -50,8 +51,10 @@ async function restore(context: Context): Promise<number> {
   const status = await withCluster(context, 'backup', async (opened) => {
     if (target === undefined) return config.undo ? undo(context, opened) : discard(context, opened);
     const policy = policyOf(opened.known.spec);
-    if (policy.isOn && opened.known.reports.some(({ primaryOf }) => primaryOf > 0))
-      await ask(context, opened, { kind: 'archive', isFull: false }, FLUSH_LIMIT);
+    if (policy.isOn && opened.known.reports.some(({ primaryOf }) => primaryOf > 0)) {
+      const followsBacklog = lacksWalFor(target, newsOf(opened.known).state);
+      await ask(context, opened, { kind: 'archive', isFull: false, followsBacklog }, FLUSH_LIMIT);
+    }
     if (config.into === '') return restoreCluster(context, opened, target);
     repository = await backupStoreOf(opened.etcd).repository(policy.repository, context.signal);
     const reading = await entitlementStore(opened.etcd, config, context.log).read(context.signal);

@@ -6,6 +6,7 @@ import { oneLine } from '../one-line.js';
 import type { Milliseconds } from '../time.js';
 import { formatAge } from '../spans.js';
 import { finding, type Finding } from '../checks/finding.js';
+import type { Target } from './restore-target.js';
 
 export interface BackupAges {
   readonly backup: Milliseconds | undefined;
@@ -26,6 +27,12 @@ export function coverageOf(state: BackupState | undefined): {
   const { ranges, gap } = (isFuture(archivedAt, Date.parse(writtenAt)) ? undefined : state) ?? {};
   const to = [backups.at(-1)?.endedAt ?? '', archivedAt ?? ''].sort().at(-1) ?? '';
   return { ranges: ranges ?? backups.slice(0, 1).map(({ endedAt }) => ({ from: endedAt, to })), gap };
+}
+
+/** Whether a restore needs WAL that is not archived yet. For a restore point or an LSN, the state does not tell. */
+export function lacksWalFor(target: Target, state: BackupState | undefined): boolean {
+  if (target.kind !== 'time') return target.kind === 'end';
+  return !coverageOf(state).ranges.some(({ to }) => Date.parse(to) > target.time.getTime());
 }
 
 export function agesOf({ state, verified }: BackupNews, clock: number): BackupAges {

@@ -91,6 +91,8 @@ export interface BackupState {
   readonly last: Attempt | undefined;
   /** The last request of the kind `archive` that was carried out. */
   readonly flushed: string;
+  /** How far an open request of that kind is. */
+  readonly flushing?: string | undefined;
   /** The oldest comes first. */
   readonly ranges?: readonly TimeRange[] | undefined;
   /** The first file that the archive lacks between the newest backup and the present. */

@@ -24,25 +24,23 @@ import {
   timelineOf,
 } from '../../adapters/postgres/wal/wal-segment.js';
 import { WalSpool } from '../../adapters/postgres/archive/wal-spool.js';
-import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { roundedSize } from '../../util/text/sizes.js';
-import { until } from '../../util/time/until.js';
 import { expire } from './expiry.js';
 import { GapWatch } from './gaps.js';
 import { labelZone } from '../../adapters/pgbackrest/labels.js';
 import { MemberData } from '../restore/member-data.js';
 import type { Contents } from '../../adapters/pgbackrest/contents.js';
 import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
-import { untilDelivered, untilLeft } from './spool-wait.js';
+import { undelivered, untilLeft } from './spool-wait.js';
 import { Tasks, type TaskParts } from './tasks.js';
 import { removeVerified, verify } from './verify.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { requireNoSuccessor } from './successor.js';
 import type { Amount, OnProgress } from '../../util/tasks/progress.js';
 
-const FLUSH_LIMIT: Milliseconds = 20_000;
+const QUERY_LIMIT: Milliseconds = 20_000;
 const FILE_LIMIT: Milliseconds = 20_000;
 const CHECKPOINT_LIMIT: Milliseconds = 3_600_000;
 
@@ -142,21 +140,30 @@ export class LocalBackups {
     return typeof row?.['at'] === 'number' ? new Date(row['at']).toISOString() : undefined;
   }
 
-  /** Archives all WAL so far. A restore to a time needs a commit after that time, so this makes one. */
-  async flush(signal: AbortSignal): Promise<void> {
+  /**
+   * Ends the present WAL file. A restore to a time needs a commit after that time, so this makes one first.
+   * @returns the name of that file
+   */
+  async switchWal(signal: AbortSignal): Promise<string> {
     await this.#ask(
       'BEGIN READ WRITE; SET LOCAL synchronous_commit = local; SELECT pg_current_xact_id(); COMMIT',
       signal,
     );
     const [row] = await this.#ask('SELECT pg_walfile_name(pg_switch_wal()) AS name', signal);
-    const [last, end] = [textOf(row?.['name']), monotonic() + FLUSH_LIMIT];
-    const waiting = `SELECT FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready' AND name <= ${quoteText(`${last}.ready`)}`;
-    const polling = { what: 'waiting for the archiver', every: 100, limit: FLUSH_LIMIT };
-    await until(async () => (await this.#ask(waiting, signal)).length === 0, polling, signal);
+    return textOf(row?.['name']);
+  }
+
+  /** The bytes of WAL up to the file `last` that the archive still lacks. */
+  async unarchived(last: string, signal: AbortSignal): Promise<number> {
+    const [row] = await this.#ask(
+      `SELECT count(*) AS files, (${SEGMENT_SIZE}) FROM pg_ls_archive_statusdir()
+       WHERE name LIKE '%.ready' AND name <= ${quoteText(`${last}.ready`)}`,
+      signal,
+    );
     // Files move from pg_wal to the spool, so this order misses none.
     const spool = await WalSpool.of(this.#options);
-    if (spool !== undefined)
-      await untilDelivered(this.#options, spool, timelineOf(last), end - monotonic(), signal);
+    const spooled = spool === undefined ? [] : await undelivered(this.#options, spool, timelineOf(last));
+    return (Number(row?.['files']) + spooled.length) * Number(row?.['size']);
   }
 
   /** @param timeline that of this primary */
@@ -237,7 +244,7 @@ export class LocalBackups {
     );
   }
 
-  #ask(sql: string, signal: AbortSignal, limit = FLUSH_LIMIT): Promise<readonly Row[]> {
+  #ask(sql: string, signal: AbortSignal, limit = QUERY_LIMIT): Promise<readonly Row[]> {
     const { local } = this.#options;
     return withConnection(local, limit, signal, (connection) => connection.query(sql));
   }

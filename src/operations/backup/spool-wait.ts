@@ -10,22 +10,16 @@ import { until } from '../../util/time/until.js';
 const POLLING = { what: 'waiting for the spool', every: 100 };
 
 /**
- * Waits until the spool has no file that a restore needs.
+ * The files in the spool that a restore needs.
  * @param timeline that of this primary
- * @returns false after the limit
  */
-export function untilDelivered(
+export async function undelivered(
   options: ServerOptions,
   spool: WalSpool,
   timeline: number,
-  limit: Milliseconds,
-  signal: AbortSignal,
-): Promise<boolean> {
-  const isDelivered = async (): Promise<boolean> => {
-    const { wanted, placeholders } = await sortSpool(options, spool, timeline);
-    return wanted.every((name) => placeholders.includes(name) || name.endsWith('.partial'));
-  };
-  return until(isDelivered, { ...POLLING, limit }, signal);
+): Promise<readonly string[]> {
+  const { wanted, placeholders } = await sortSpool(options, spool, timeline);
+  return wanted.filter((name) => !placeholders.includes(name) && !name.endsWith('.partial'));
 }
 
 /**

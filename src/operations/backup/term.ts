@@ -16,6 +16,7 @@ import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
+import { Flush } from './flush.js';
 import type { Coverage, GapWatch } from './gaps.js';
 import type { Jobs, Try } from './jobs.js';
 import type { LocalBackups } from './local.js';
@@ -46,6 +47,7 @@ export class Term {
   readonly #options: TermOptions;
   #state: BackupState;
   #watch: GapWatch | undefined;
+  #flush: Flush | undefined;
   /** The end of the last verification that was seen. */
   #verifiedAt: string | undefined;
   /** The gap for which the last backup was made. If that has not closed it, another one would not either. */
@@ -76,11 +78,7 @@ export class Term {
    */
   async iterate(policy: BackupPolicy, news: BackupNews, signal: AbortSignal): Promise<boolean> {
     const { jobs, local, store } = this.#options;
-    const flush = openRequest(news, 'archive', this.#state.flushed);
-    if (flush !== undefined) {
-      await local.flush(signal);
-      this.#update({ flushed: flush.id });
-    }
+    await this.#followFlush(news, signal);
     // What a job does from here on may be missing in the survey. Its end brings another iteration.
     const [job, { last }] = [jobs.running, this.#state];
     // Half-deleted WAL would look like a gap.
@@ -96,7 +94,16 @@ export class Term {
       if (survey !== undefined) this.#startExpiry(policy, survey, signal);
       this.#startBackup(policy, news, survey, signal);
     }
-    return survey?.isSettled !== false;
+    return survey?.isSettled !== false && this.#state.flushing === undefined;
+  }
+
+  async #followFlush(news: BackupNews, signal: AbortSignal): Promise<void> {
+    const request = openRequest(news, 'archive', this.#state.flushed)?.id;
+    this.#update({ flushing: undefined });
+    if (request === undefined) return;
+    if (this.#flush?.request !== request) this.#flush = new Flush(request, this.#options.local);
+    const flushing = await this.#flush.follow(signal);
+    this.#update(flushing === undefined ? { flushed: request } : { flushing });
   }
 
   #update(change: Partial<BackupState>): void {

@@ -177,6 +177,7 @@ export const backupState = new StoredRecord<BackupState>(
       problem: text(1_000, 'Why the repository cannot be used, or will soon be full. Otherwise empty.'),
       last: attempt.optional().meta({ description: 'The last attempt at a backup. Omitted at first.' }),
       flushed: text(128, 'The id of the last request of the kind `archive` that was carried out.'),
+      flushing: text(200, 'How far an open request of that kind is. Otherwise omitted.').optional(),
       ranges: timeRanges.optional().meta({
         description:
           'The times that can be restored, the oldest first. Omitted until the archive has been read.',
@@ -209,6 +210,7 @@ export const backupState = new StoredRecord<BackupState>(
         'Since when a restore, an upgrade or an unconfirmed retention has kept backups from expiring. Otherwise omitted.',
       ).optional(),
     }),
+    'flushing',
     'ranges',
     'gap',
     'regular',

@@ -67,7 +67,13 @@ describe('jobs', () => {
 describe("the repository's keys", () => {
   const [older, newer] = [randomBytes(32), randomBytes(32)];
   const repository = { id: 'r1', options: { 's3-key-secret': 'very-secret' }, authority: '' };
-  const store = (...own: Buffer[]): EtcdBackupStore => new EtcdBackupStore(etcd, () => Promise.resolve(own));
+  const warnings: string[] = [];
+  const store = (...own: Buffer[]): EtcdBackupStore =>
+    new EtcdBackupStore(
+      etcd,
+      () => Promise.resolve(own),
+      (text) => warnings.push(text),
+    );
   const stored = async (id = 'r1'): Promise<string> => String(await servers.get(keys.repositories + id));
   const reports = (name: string, ...own: Buffer[]): Promise<void> =>
     new EtcdHostReports(etcd).put(
@@ -93,6 +99,7 @@ describe("the repository's keys", () => {
     await store(older).putRepository(repository, forever);
     await store(older).sealRepositories(forever);
     assert.deepEqual(JSON.parse(await stored()), { ...repository, format: 1 });
+    assert.match(warnings.splice(0).join(), /as plain text .* not reported by b\. /);
   });
 
   it('have a format of their own with a key file, encrypted or not', async () => {
@@ -111,6 +118,7 @@ describe("the repository's keys", () => {
     await reports('b', older);
     await store(older).sealRepositories(forever);
     await store(older).putRepository({ ...repository, id: 'r2' }, forever);
+    assert.deepEqual(warnings, []);
     for (const id of ['r1', 'r2']) {
       assert.doesNotMatch(await stored(id), /very-secret/);
       assert.match(await stored(id), /"format":2/);

@@ -25,15 +25,28 @@ export type RepositoryKeys = () => Promise<readonly Buffer[]>;
 export class EtcdBackupStore implements BackupStore {
   readonly #etcd: Etcd;
   readonly #keys: RepositoryKeys;
+  readonly #warn: ((text: string) => void) | undefined;
 
-  constructor(etcd: Etcd, ownKeys: RepositoryKeys = () => Promise.resolve([])) {
+  /** @param warn told if this host has a key, and must store a record as plain text all the same */
+  constructor(
+    etcd: Etcd,
+    ownKeys: RepositoryKeys = () => Promise.resolve([]),
+    warn?: (text: string) => void,
+  ) {
+    this.#warn = warn;
     this.#etcd = etcd;
     this.#keys = ownKeys;
   }
 
   async putRepository(repository: Repository, signal: AbortSignal): Promise<void> {
-    const stored = sealedWith(await this.#commonKey(signal), repository);
-    await this.#put(keys.repositories + repository.id, repositoryRecord, stored, signal);
+    const { key, lacking } = await this.#commonKey(signal);
+    await this.#put(keys.repositories + repository.id, repositoryRecord, sealedWith(key, repository), signal);
+    if (key !== undefined || lacking.length === 0) return;
+    this.#warn?.(
+      `etcd has these secrets as plain text for now, because the key that encrypts them is not reported by ${lacking.join(', ')}. ` +
+        'Update pgcm there if it is older, and run there: systemctl start pgcm-upkeep. pgcm then encrypts them. ' +
+        'Backups of etcd from the meantime keep the plain text',
+    );
   }
 
   async repository(id: string, signal: AbortSignal): Promise<Repository> {
@@ -49,7 +62,7 @@ export class EtcdBackupStore implements BackupStore {
   /** Encrypts the records that are plain text, or that have an older key than all members have now. */
   async sealRepositories(signal: AbortSignal): Promise<void> {
     const { kvs } = await this.#etcd.read({ prefix: keys.repositories, keysOnly: true }, signal);
-    const key = kvs.length === 0 ? undefined : await this.#commonKey(signal);
+    const key = kvs.length === 0 ? undefined : (await this.#commonKey(signal)).key;
     if (key === undefined) return;
     const own = await this.#keys();
     const change = (read: () => StoredRepository | undefined): StoredRepository | undefined => {
@@ -63,15 +76,19 @@ export class EtcdBackupStore implements BackupStore {
     for (const kv of kvs) await changeRecord(this.#etcd, kv.key, repositoryRecord, change, signal);
   }
 
-  /** The newest key that every member has. A member with an earlier release has none. */
-  async #commonKey(signal: AbortSignal): Promise<Buffer | undefined> {
+  /** The newest key that every member has, and the members that lack this host's newest. An earlier release has none. */
+  async #commonKey(signal: AbortSignal): Promise<{ key: Buffer | undefined; lacking: readonly string[] }> {
     const own = await this.#keys();
-    if (own.length === 0) return undefined;
+    const [newest] = own;
+    if (newest === undefined) return { key: undefined, lacking: [] };
     const prefix = memberKeys.members;
     const { kvs } = await this.#etcd.read({ prefix, keysOnly: true }, signal);
     const reports = await new EtcdHostReports(this.#etcd).list(signal);
-    const held = kvs.map(({ key }) => reports.find(({ name }) => prefix + name === key)?.keys ?? []);
-    return own.find((key) => held.every((ids) => ids.includes(keyId(key))));
+    const without = (key: Buffer): readonly string[] =>
+      kvs
+        .map((kv) => kv.key.slice(prefix.length))
+        .filter((member) => !reports.some((one) => one.name === member && one.keys.includes(keyId(key))));
+    return { key: own.find((key) => without(key).length === 0), lacking: without(newest) };
   }
 
   async keepOnly(ids: readonly string[], signal: AbortSignal): Promise<void> {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { open, type FileHandle } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, beforeEach, describe, it } from 'node:test';
@@ -48,6 +49,14 @@ describe('tokens for new hosts', async () => {
       results.map(({ status }) => status),
       ['fulfilled', 'fulfilled', 'rejected'],
     );
+  });
+
+  it('admits no host until its use of the token is flushed to the disk', async (t) => {
+    const token = parseToken(await tokens.create(cert, { kind: 'database', hosts: 1 }, 0));
+    const file = await open(join(folder, token.id));
+    await file.close();
+    t.mock.method(Object.getPrototypeOf(file) as FileHandle, 'sync', () => Promise.reject(new Error('EIO')));
+    await assert.rejects(tokens.use(token, host('pg02'), 1), /EIO/);
   });
 
   it('a token expires after an hour, and creating a new token deletes the expired one', async () => {

@@ -1,10 +1,11 @@
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
-import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { moveTree, removeFile } from '../../util/files/folders.js';
+import { writeDurably } from '../../util/files/durable-write.js';
+import { removeFile } from '../../util/files/folders.js';
 import { fingerprintOf } from '../certificates/certificates.js';
 import { parseStored, withFormat } from '../stored-file.js';
 
@@ -169,9 +170,7 @@ export class Tokens {
 
   async #write(id: string, token: Stored): Promise<void> {
     await mkdir(this.#folder, { recursive: true, mode: 0o700 });
-    const path = join(this.#folder, id);
-    await writeFile(`${path}.new`, JSON.stringify(withFormat(token)), { mode: 0o600 });
-    await moveTree(`${path}.new`, path);
+    await writeDurably(join(this.#folder, id), JSON.stringify(withFormat(token)));
   }
 
   async #removeExpired(now: number): Promise<void> {

@@ -1,6 +1,7 @@
 import { UsageError } from '../../config/load.js';
 import { describeChanges } from '../../domain/operations/spec-changes.js';
 import { mistakesIn } from '../../domain/operations/spec-rules.js';
+import { newSecrets } from '../../domain/operations/spec-secrets.js';
 import { EMPTY_SPEC, MEMBER_DEFAULTS, type Spec } from '../../domain/operations/spec.js';
 import { clusterSpec, MAX_SPEC_BYTES } from '../../adapters/etcd/stores/operations/operation-records.js';
 import { isDeepStrictEqual } from 'node:util';
@@ -47,6 +48,12 @@ export async function propose(
   output.write(
     changes.length === 0 ? 'This changes nothing.\n' : changes.map((line) => `  ${line}\n`).join(''),
   );
+  for (const name of newSecrets(before, proposal)) {
+    context.stderr.write(
+      `Warning: ${name} seems to contain a secret. Application hosts can read all values of pgcm config, also in its ` +
+        'history. Keep secrets in a file on each member instead, and replace any that you have stored here.\n',
+    );
+  }
   if (asks && changes.length > 0 && !context.config['dry-run']) await requireYes(context);
   // Without a proposal, the members still confirm that the spec is in effect.
   return request(context, opened, {

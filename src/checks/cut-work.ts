@@ -4,6 +4,7 @@ import type { OpenTransaction } from '../domain/checks/inspection.js';
 import { describeBackend } from '../domain/checks/open-transaction.js';
 import type { NodeFacts } from './node-facts.js';
 import { checkupOf, primaryNode, topologyOf, valueOf, type Facts } from './observe.js';
+import { Statement } from '../domain/checks/statements.js';
 
 /** Notices about the connections that a switchover ends, and about the work that no rollback undoes. */
 
@@ -80,7 +81,7 @@ export function halfDone({
   application,
   query,
 }: Pick<OpenTransaction, 'application' | 'query'>): HalfDone | undefined {
-  const words = query
+  const words = query.sql
     .replace(/\/\*.*?\*\/|--[^\n]*/gs, ' ')
     .replace(/\s+/g, ' ')
     .trim()
@@ -107,7 +108,7 @@ function halfDoneWork(primary: NodeFacts): readonly Finding[] {
   // A tool is often between two statements, or runs only short ones.
   const dumps = (checkupOf(primary)?.server?.sessionUses ?? [])
     .filter(({ feature, pid }) => feature === 'dump' && !long.some((one) => one.pid === pid))
-    .map((use) => ({ ...use, address: '', age: 0, query: '' }));
+    .map((use) => ({ ...use, address: '', age: 0, query: new Statement('') }));
   return [...long, ...dumps]
     .flatMap((one) => {
       const found = halfDone(one);

@@ -140,7 +140,7 @@ describe('access to the failover API', () => {
       const blockers = [{ ...open, kind: 'transaction', gid: '', waiters: [1] }] as const;
       node.found = { ...found, checkup: checkupWith({ blockers }) };
       const queryFor = async (name: string): Promise<string | undefined> =>
-        (await (await signed(served, name)).inspect(5_000, never)).checkup?.server?.blockers[0]?.query;
+        (await (await signed(served, name)).inspect(5_000, never)).checkup?.server?.blockers[0]?.query.sql;
       try {
         assert.deepEqual([await queryFor('monitor'), await queryFor('dba01')], ['', 'SELECT 1']);
       } finally {
@@ -154,12 +154,12 @@ describe('access to the failover API', () => {
       assert.equal((await reader.healthCheck(5_000, never)).node, 'pg01');
       const seen = (await reader.inspect(5_000, never)).postgres?.transactions;
       assert.deepEqual(
-        seen?.map(({ pid, query }) => [pid, query]),
+        seen?.map(({ pid, query }) => [pid, query.sql]),
         [[4711, '']],
       );
       const whole = (await operator.inspect(5_000, never)).postgres?.transactions;
       assert.deepEqual(
-        whole?.map(({ query }) => query),
+        whole?.map(({ query }) => query.sql),
         ['SELECT 1'],
       );
       const calls = node.calls.length;

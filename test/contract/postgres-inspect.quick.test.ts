@@ -233,8 +233,8 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
       transactions.map((t) => [t.pid, t.database, t.application, t.address, t.state]),
       [first, second].map(({ pid }) => [pid, 'postgres', 'till', '', 'idle in transaction']),
     );
-    assert.equal(transactions.at(0)?.query.length, 200);
-    assert.equal(transactions[1]?.query, 'SELECT 2');
+    assert.equal(transactions.at(0)?.query.sql.length, 200);
+    assert.equal(transactions[1]?.query.sql, 'SELECT 2');
     const ages = transactions.map(({ age }) => age);
     assert.ok(
       Math.min(...ages) >= 0 && ages[0] === Math.max(...ages),

@@ -21,6 +21,7 @@ import type {
 import { untilAborted } from '../../src/util/time/deadline.js';
 import { healthyTopology } from './manager.js';
 import { finding } from '../../src/domain/checks/finding.js';
+import { Statement } from '../../src/domain/checks/statements.js';
 
 export const mandate: Mandate = {
   switchover: '3f0c9b1e-7a52-4a53-9d0e-1c2b3a4d5e6f',
@@ -70,7 +71,7 @@ export function inspection(): NodeInspection {
           address: '',
           age: 61_000,
           state: 'idle in transaction',
-          query: 'SELECT 1',
+          query: new Statement('SELECT 1'),
         },
       ],
     },

@@ -8,6 +8,7 @@ import { describeTransaction } from '../../src/checks/findings/transactions.js';
 import { writeArchive } from '../../src/cli/report/archive.js';
 import { collect } from '../../src/cli/report/parts.js';
 import { redactor, withoutComments, withoutStatements } from '../../src/cli/report/redact.js';
+import { Statement } from '../../src/domain/checks/statements.js';
 
 const never = new AbortController().signal;
 const redact = redactor(['the-known-one', 'app', '']);
@@ -35,7 +36,12 @@ describe('a report hides', () => {
     'AWS_SECRET_ACCESS_KEY=hunter2 wal-g',
     'COMMAND=/usr/bin/pgcm join pg01 --token hunter2',
     '-----BEGIN EC PRIVATE KEY-----\nhunter2\n-----END EC PRIVATE KEY-----',
-    describeTransaction({ ...transaction, state: 'idle in transaction', query: "SELECT 'hunter2'" }),
+    'PID 7 (psql) has it. QUERY: "SELECT hunter2"',
+    describeTransaction({
+      ...transaction,
+      state: 'idle in transaction',
+      query: new Statement("SELECT 'hunter2'"),
+    }),
   ]) {
     it(text.split('\n')[0] ?? '', () => assert.doesNotMatch(redact(text), /hunter2/));
   }

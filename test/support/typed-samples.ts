@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { fileURLToPath } from 'node:url';
 import { API, SignatureKind, TypeFlags, type Checker, type Program, type Type } from 'typescript/sync';
 import type { Draw } from './property.js';
+import { Statement } from '../../src/domain/checks/statements.js';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 
@@ -86,6 +87,7 @@ export class TypedSamples {
     if (!has(TypeFlags.Object))
       throw new Error(`no sample for ${field}: ${this.#checker.typeToString(type)}`);
     if (type.getSymbol()?.name === 'Buffer') return Buffer.from([draw.int(0, 255), 0, 255]);
+    if (type.getSymbol()?.name === 'Statement') return new Statement(`sql${draw.int(1, 9_999)}`);
     const two = <T>(make: () => T): T[] => [make(), make()];
     if (type.getSymbol()?.name === 'ReadonlyMap' && type.isTypeReference()) {
       const pair = this.#checker.getTypeArguments(type);

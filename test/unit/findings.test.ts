@@ -10,6 +10,7 @@ import { healthyFacts, withInspection, withNode } from '../fakes/facts.js';
 import { reportOf } from '../fakes/history.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { describeWeighed, finding, type Finding } from '../../src/domain/checks/finding.js';
+import { Statement } from '../../src/domain/checks/statements.js';
 
 interface Case {
   readonly what: string;
@@ -78,7 +79,7 @@ const open: OpenTransaction = {
   address: '10.77.0.101',
   age: 10,
   state: 'active',
-  query: 'UPDATE stock',
+  query: new Statement('UPDATE stock'),
 };
 
 const proxies =
@@ -553,7 +554,11 @@ describe('findings', () => {
   it('line breaks in a quoted SQL statement cannot fake another finding in the output', async () => {
     const { facts, options } = await healthyFacts();
     const query = 'SELECT 1;\r\nforbids: pg03: the disk is full\u2028 -- ';
-    const [blocker] = switchoverFindings(transaction({ age: 61_000, query })(facts), options, 'test');
+    const [blocker] = switchoverFindings(
+      transaction({ age: 61_000, query: new Statement(query) })(facts),
+      options,
+      'test',
+    );
     assert.ok(blocker);
     assert.match(describeWeighed(blocker, false), /^overridable: .*SELECT 1; forbids: pg03: .*terminate/);
   });

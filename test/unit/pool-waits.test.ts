@@ -16,6 +16,7 @@ import { checkupWith } from '../fakes/checkup.js';
 import { healthyFacts, withInspection } from '../fakes/facts.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { Statement } from '../../src/domain/checks/statements.js';
 
 useVirtualTime();
 
@@ -69,7 +70,7 @@ describe('a proxy that watches a queue', () => {
 describe('the finding about clients that wait', () => {
   const open = (pid: number, age: number): OpenTransaction => ({
     ...{ pid, age, user: 'app', database: 'shop', application: '', address: '10.0.0.9' },
-    ...{ state: 'active', query: 'SELECT secret' },
+    ...{ state: 'active', query: new Statement('SELECT secret') },
   });
   const blocker = (parts: Partial<LockBlocker> = {}): LockBlocker => ({
     ...open(7, 60_000),

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { describeTransaction } from '../../src/checks/findings/transactions.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
-import { withoutStatements } from '../../src/domain/checks/statements.js';
+import { Statement, withoutStatements } from '../../src/domain/checks/statements.js';
 import type { Etcd } from '../../src/adapters/etcd/client/client.js';
 import { switchoverReport } from '../../src/adapters/etcd/stores/switchover/history-store.js';
 import {
@@ -13,6 +13,7 @@ import {
 import { scrubHistory, scrubJournal } from '../../src/adapters/etcd/stores/scrub.js';
 import { reportOf } from '../fakes/history.js';
 import { operationOf } from '../support/operations.js';
+import { healthPage } from '../../src/adapters/telemetry/pages.js';
 
 const at = '2030-01-01T00:00:00Z';
 const never = new AbortController().signal;
@@ -20,7 +21,7 @@ const never = new AbortController().signal;
 const blocker = (query: string): string =>
   describeTransaction({
     ...{ pid: 7, user: 'app', database: 'shop', application: 'a: b', address: '::1', age: 61_500 },
-    ...{ state: 'active', query },
+    ...{ state: 'active', query: new Statement(query) },
   });
 
 /** As a release has written it. */
@@ -44,6 +45,17 @@ describe('what is stored in etcd', () => {
       'invalid input syntax for type integer: "secret"',
       'Key (email)=(secret) is duplicated.',
       'Failing row contains (1, secret).',
+      'Partition key of the failing row contains (a) = (secret).',
+      'malformed array literal: "secret"',
+      'Token "secret" is invalid.',
+      'time zone "secret" not recognized',
+      'CONTEXT:  COPY cards, line 1: "secret"',
+      'CONTEXT:  COPY cards, line 1, column number: "secret"',
+      'CONTEXT:  JSON data, line 1: {"a": secret',
+      'CONTEXT:  SQL statement "SELECT secret"',
+      'LOG:  duration: 1.0 ms  statement: SELECT secret',
+      'LOG:  execute <unnamed>: SELECT secret',
+      "DETAIL:  parameters: $1 = 'secret'",
     ])
       assert.doesNotMatch(withoutStatements(text), /secret/);
   });
@@ -82,6 +94,13 @@ describe('what is stored in etcd', () => {
       assert.doesNotMatch(stored, /secret/);
     }
     assert.match(switchoverReport.serialise(report), /secret/);
+  });
+
+  it('is not the only place: health checks and serialised objects have no statement either', async () => {
+    const page = healthPage(() => ({ ok: false, text: blocker("SELECT 'secret'") }));
+    const { body } = await page(new URLSearchParams(), { headers: {} });
+    assert.match(body, /^pid 7 .*hidden/);
+    assert.doesNotMatch(JSON.stringify({ query: new Statement('secret') }), /secret/);
   });
 
   it('keeps a setting that only looks like a statement', () => {

@@ -8,6 +8,7 @@ import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 import { eventually, stays } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { Statement } from '../../src/domain/checks/statements.js';
 
 useVirtualTime();
 
@@ -20,7 +21,7 @@ function transaction(age: number, state = 'active'): OpenTransaction {
     address: '',
     age,
     state,
-    query: 'SELECT 1',
+    query: new Statement('SELECT 1'),
   };
 }
 

@@ -13,6 +13,7 @@ import { run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 import { eventually, stays } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { Statement } from '../../src/domain/checks/statements.js';
 
 useVirtualTime();
 
@@ -29,7 +30,7 @@ function transaction(age: number, pid = SESSION): OpenTransaction {
       application: 'pg_dump',
       address: '',
       state: 'active',
-      query: 'COPY',
+      query: new Statement('COPY'),
     },
     get age() {
       return performance.now() - began;

@@ -9,6 +9,7 @@ import { withNode } from '../fakes/facts.js';
 import { run } from '../fakes/switchover-run.js';
 import { limits, mandate, Stage } from '../fakes/switchover-stage.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
+import { Statement } from '../../src/domain/checks/statements.js';
 
 useVirtualTime({ limit: 120_000 });
 
@@ -195,7 +196,7 @@ describe('the step `pause`', () => {
           address: '',
           age: 2_000,
           state: 'active',
-          query: '',
+          query: new Statement(''),
         },
       ];
       assert.deepEqual(await stage.outcome(pause), ['ok', 0]);

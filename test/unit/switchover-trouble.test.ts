@@ -8,6 +8,7 @@ import { describeReport } from '../../src/operations/switchover/report.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { Statement } from '../../src/domain/checks/statements.js';
 
 useVirtualTime();
 
@@ -20,7 +21,7 @@ describe('a switchover with problems', () => {
     address: '',
     age: 60_000,
     state: 'idle in transaction',
-    query: 'SELECT 1',
+    query: new Statement('SELECT 1'),
   };
 
   it('is refused if a transaction has been open too long, unless --terminate-blockers or --force is set', async () => {

@@ -11,12 +11,16 @@ import { WatchedCluster } from '../fakes/watched-cluster.js';
 import { problemsOf } from '../support/config.js';
 import { eventually } from '../support/eventually.js';
 import { servePage, type PageServer } from '../support/page-server.js';
+import { Statement } from '../../src/domain/checks/statements.js';
 
 export const needsRealTime = 'the tests talk to a real HTTP server';
 
 const blocker = describeTransaction({
   ...{ pid: 7, user: 'app', database: 'shop', application: 'a: b', address: '::1', age: 61_500 },
-  ...{ state: 'idle in transaction (aborted)', query: "UPDATE cards\nSET number = '4111 1111'" },
+  ...{
+    state: 'idle in transaction (aborted)',
+    query: new Statement("UPDATE cards\nSET number = '4111 1111'"),
+  },
 });
 
 describe('the paths of the web page', () => {

@@ -10,6 +10,7 @@ import { sessionFeatures } from '../../domain/routing/session-use.js';
 import { object, sparse } from '../../util/text/wire-object.js';
 import { integer, many, optional, optionalText } from './fields.js';
 import { rehearsalParts, type MemberRehearsal } from '../../domain/checks/rehearsal.js';
+import { statement } from './statements.js';
 
 /** Converts the messages about checkups, unlogged tables and rehearsals in proto/failover.proto to their types and back. */
 
@@ -83,7 +84,7 @@ const server = object({
       address: text,
       age_ms: integer,
       state: text,
-      query: text,
+      query: statement,
       waiters: many(integer),
     }),
   ),

@@ -3,7 +3,6 @@ import type { z } from 'zod';
 import { parseAddress } from '../../domain/address.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
-import type { NodeInspection } from '../../domain/checks/inspection.js';
 import type { Log } from '../../domain/log.js';
 import type { Mandate } from '../../domain/cluster/mandate.js';
 import type { NodeHealth, NodeService, PauseOrder, RejoinOutcome } from '../../domain/cluster/node-api.js';
@@ -33,6 +32,7 @@ import {
   upgradeFileRequest,
 } from './messages.js';
 import { withinCallerTimeout } from './caller-timeout.js';
+import { shownTo } from './statements.js';
 import { toServiceError } from './status.js';
 
 /** The default timeout, in ms, for a resume request that does not contain a timeout. */
@@ -105,11 +105,11 @@ function observers(node: Partial<NodeService>, unary: Unary): Handlers {
         ),
       ),
     ),
-    inspect: unary('inspect', anyMessage, async (_request, signal, call, { may }) => {
+    inspect: unary('inspect', anyMessage, async (_request, signal, call) => {
       const found = await withinCallerTimeout(call, signal, (on) =>
         serviceWith(node, 'inspect', call).inspect(on),
       );
-      return inspectResponse.encode(may === 'everything' ? found : withoutSql(found)) as object;
+      return inspectResponse.encode(found) as object;
     }),
     unlogged_tables: unary('unlogged_tables', anyMessage, async (_request, signal, call) => {
       const found = await withinCallerTimeout(call, signal, (on) =>
@@ -259,18 +259,6 @@ function serviceWith<M extends Exclude<keyof NodeService, 'on'>>(
   return service as Pick<NodeService, M>;
 }
 
-/** Removes the query texts, because they can contain user data. */
-function withoutSql(found: NodeInspection): NodeInspection {
-  const { postgres, checkup } = found;
-  const hide = <T extends { readonly query: string }>(one: T): T => ({ ...one, query: '' });
-  const server = checkup?.server && { ...checkup.server, blockers: checkup.server.blockers.map(hide) };
-  return {
-    ...found,
-    postgres: postgres && { ...postgres, transactions: postgres.transactions.map(hide) },
-    ...(checkup && { checkup: { ...checkup, server } }),
-  };
-}
-
 function healthMessage({ healthy, node, parts }: NodeHealth): object {
   const status = (well: boolean): string => (well ? 'HEALTHY' : 'UNHEALTHY');
   return {
@@ -315,12 +303,15 @@ function handler<S extends z.ZodType>(
   return (call, callback) => {
     const gone = new AbortController();
     call.on('cancelled', () => gone.abort(new PgcmError('aborted', `${rpc}: the caller gave up`)));
+    let may: ApiCaller['may'] = 'read';
     const answer = async (): Promise<object> => {
       let end = (): void => undefined;
       try {
         const caller = await admit(call, rpc);
+        may = caller.may;
         end = begin(call);
-        return await handle(request(schema, call.request, rpc), gone.signal, call, caller);
+        const response = await handle(request(schema, call.request, rpc), gone.signal, call, caller);
+        return shownTo(may, response) as object;
       } catch (error) {
         log.warn(events.serverRequest, { rpc, peer: call.getPeer(), error: describeError(error) });
         throw error;
@@ -330,7 +321,7 @@ function handler<S extends z.ZodType>(
     };
     answer().then(
       (response) => callback(null, response),
-      (error: unknown) => callback(toServiceError(error)),
+      (error: unknown) => callback(toServiceError(error, may)),
     );
   };
 }

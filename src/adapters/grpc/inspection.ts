@@ -6,6 +6,7 @@ import { checkupMessage } from './checkup.js';
 import { integer, many, optional, optionalInteger, optionalText, text } from './fields.js';
 import { name } from './messages.js';
 import type { Finding } from '../../domain/checks/finding.js';
+import { statement } from './statements.js';
 
 /** `inspectResponse` converts the message InspectResponse of proto/failover.proto to a NodeInspection and back. */
 
@@ -122,7 +123,7 @@ const postgres = object({
       address: name,
       age_ms: integer,
       state: name,
-      query: text,
+      query: statement,
     }),
   ),
   without_role: optionalText,

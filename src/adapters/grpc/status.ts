@@ -1,6 +1,8 @@
 import * as grpc from '@grpc/grpc-js';
 import { describeError, PgcmError, type ErrorCode } from '../../domain/errors.js';
 import { tidyGrpcError } from '../../util/net/grpc-error.js';
+import type { ApiCaller } from './access.js';
+import { textFor } from './statements.js';
 
 /**
  * The gRPC status for each of our errors. Several errors share a status, so our own clients read the exact error code
@@ -33,14 +35,14 @@ const toStatus: Readonly<Record<ErrorCode, grpc.status>> = {
 
 const CODE_TRAILER = 'pgcm-code';
 
-export function toServiceError(error: unknown): Partial<grpc.StatusObject> {
+export function toServiceError(error: unknown, may: ApiCaller['may']): Partial<grpc.StatusObject> {
   const metadata = new grpc.Metadata();
   const code = error instanceof PgcmError ? error.code : 'internal';
   metadata.set(CODE_TRAILER, code);
   // Truncate the message, because it must fit into an HTTP/2 header. The cut can split a character that consists of two
   // UTF-16 code units (a surrogate pair). Half a character would make grpc-js throw an exception that we cannot catch.
   // So replace the half character with U+FFFD.
-  const details = describeError(error)
+  const details = textFor(may, describeError(error))
     .slice(0, 2_000)
     .replace(/\p{Surrogate}/gu, '\ufffd');
   return { code: toStatus[code], details, metadata };

@@ -1,6 +1,7 @@
 import type { Registry } from 'prom-client';
 import { quote } from '../../domain/address.js';
 import type { HealthAnswer } from '../../domain/checks/health.js';
+import { withoutStatements } from '../../domain/checks/statements.js';
 import type { Metric } from '../../domain/metrics.js';
 import { parseSize } from '../../util/text/sizes.js';
 import type { Vitals } from '../../util/tasks/vitals.js';
@@ -40,7 +41,7 @@ export function alivePage(vitals: Vitals): Page {
 }
 
 function reply({ ok, text }: HealthAnswer): Reply {
-  return plain(ok ? 200 : 503, text);
+  return plain(ok ? 200 : 503, withoutStatements(text));
 }
 
 function bytes(text: string): number | undefined {

@@ -17,8 +17,8 @@ const PATTERNS: readonly RegExp[] = [
   // Shell commands often carry the credentials of a storage service.
   /(\b(?:archive|restore|archive_cleanup|recovery_end|ssl_passphrase)_command\\?"?(?:[ \t]*=[ \t]*|[ \t]+(?=')|(?<=") changed to ))\S.*/gi,
   /(\bcommand was: ).*/g,
-  // The findings about long transactions quote their statements.
-  /(has had a transaction open for [^:\n]{0,80}: ).*/g,
+  // The findings about long transactions and about locks on the catalog quote their statements.
+  /(has had a transaction open for [^:\n]{0,80}: |\bQUERY: ).*/g,
 ];
 
 const SECRET_FIELD = /(password|secret|token|query)$/i;

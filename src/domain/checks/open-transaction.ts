@@ -1,4 +1,5 @@
 import type { Milliseconds } from '../time.js';
+import type { Statement } from './statements.js';
 
 /** An open transaction on the primary. PgBouncer's PAUSE waits until this transaction ends. */
 export interface OpenTransaction {
@@ -12,7 +13,7 @@ export interface OpenTransaction {
   /** The state from pg_stat_activity, such as `active` or `idle in transaction`. */
   readonly state: string;
   /** The beginning of the query. */
-  readonly query: string;
+  readonly query: Statement;
 }
 
 export function describeBackend({

@@ -4,9 +4,27 @@ import { oneLine } from '../one-line.js';
 
 export const HIDDEN_STATEMENT = '(the statement is hidden)';
 
+/**
+ * The SQL of a user's session. It is not a string, so the compiler refuses it for a text field of a record or a gRPC
+ * message. To put it into a sentence, use `quoteStatement`.
+ */
+export class Statement {
+  /** Empty if the statement is hidden or unknown. */
+  readonly sql: string;
+
+  constructor(sql: string) {
+    this.sql = sql;
+  }
+
+  /** Keeps the SQL out of logs and pages that serialise a whole object. */
+  toJSON(): string {
+    return HIDDEN_STATEMENT;
+  }
+}
+
 /** Quotes a statement, so that `withoutStatements` finds its end. */
-export const quoteStatement = (statement: string): string =>
-  statement === '' ? HIDDEN_STATEMENT : JSON.stringify(oneLine(statement));
+export const quoteStatement = ({ sql }: Statement): string =>
+  sql === '' ? HIDDEN_STATEMENT : JSON.stringify(oneLine(sql));
 
 /**
  * See `describeTransaction`. Earlier releases did not quote the statement, and a long text may be cut off. Then the rest
@@ -15,11 +33,27 @@ export const quoteStatement = (statement: string): string =>
 const OF_TRANSACTION =
   /(has (?:had )?a transaction open for [^:]{0,80}: )(?:\(the statement is hidden\)|"(?:[^"\\]|\\.)*"(?=[:;.)]|$)|.*)/gs;
 
-/** After these words, PostgreSQL and its tools quote a statement or a value. Nothing marks its end. */
-const OF_POSTGRES =
-  /(\b(?:process was running|STATEMENT|LOG: +statement|QUERY|[Qq]uery was|Command was|LINE \d+): ).*/s;
-const VALUE =
-  /(\binvalid input (?:syntax|value) for [^:]{0,200}: |\bout of range: (?=")|\bvalue (?="[^"]*" is out of range)|\bKey (?=\(.*\)=\()|\bFailing row contains ).*/s;
+/** Matches one of these beginnings, and all that follows. PostgreSQL does not mark the end of what it quotes. */
+const restAfter = (...beginnings: readonly RegExp[]): RegExp =>
+  new RegExp(`(\\b(?:${beginnings.map(({ source }) => source).join('|')})).*`, 's');
+
+/** After these words, PostgreSQL and its tools quote a statement. */
+const OF_POSTGRES = restAfter(
+  /(?:process was running|STATEMENT|QUERY|[Qq]uery was|Command was|LINE \d+): /,
+  /LOG: +(?:duration: [\d.]+ ms +)?(?:statement|(?:execute|parse|bind) [^:]{0,100}): /,
+  /SQL (?:statement|expression) (?=")/,
+);
+
+/** After these, they quote a value. */
+const VALUE = restAfter(
+  /(?:invalid input (?:syntax|value) for [^:]{0,200}|malformed \w+ literal): /,
+  /out of range: (?=")/,
+  /(?:value|Token|time zone) (?="[^"]*" (?:is out of range|is invalid|not recognized))/,
+  /Key (?=\(.*\)=\()/,
+  /[Ff]ailing row contains /,
+  /(?:COPY [^,]{1,200}|JSON data), line \d+(?:, column [^:]{1,100})?: /,
+  /[Pp]arameters: (?=\$1 = )/,
+);
 
 export function withoutStatements(text: string): string {
   return text

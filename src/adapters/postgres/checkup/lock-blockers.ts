@@ -1,6 +1,7 @@
 import { blockerKinds, type LockBlocker } from '../../../domain/checks/checkup.js';
 import { textOf, type Connection } from '../client/connection.js';
 import { clientIn } from './backend-row.js';
+import { Statement } from '../../../domain/checks/statements.js';
 
 const MOST_WAITERS = 1_000;
 const MOST_BLOCKERS = 20;
@@ -58,7 +59,7 @@ export async function lockBlockers(connection: Connection): Promise<readonly Loc
     ...clientIn(row),
     age: Math.round(Number(row['age'])),
     state: textOf(row['state']),
-    query: textOf(row['query']),
+    query: new Statement(textOf(row['query'])),
     waiters: textOf(row['waiters']).split(' ').slice(0, MOST_WAITERS).map(Number),
   }));
 }

@@ -13,6 +13,7 @@ import {
   type Row,
 } from './connection.js';
 import { inspectSenders } from './senders.js';
+import { Statement } from '../../../domain/checks/statements.js';
 
 const QUERY_LENGTH = 200;
 
@@ -98,7 +99,7 @@ function toTransaction(row: Row): OpenTransaction {
     address: textOf(row['address']),
     age: Math.max(0, Number(row['age_ms'])),
     state: textOf(row['state']),
-    query: textOf(row['query']),
+    query: new Statement(textOf(row['query'])),
   };
 }
 

@@ -7,7 +7,7 @@ import { WalDisk } from './wal-disk.js';
 import { LAG, lagIn, RECEIVER } from './postgres.js';
 import { excuseAt, failureOf } from '../process/waits.js';
 import { oneLine } from '../../../domain/one-line.js';
-import { quoteStatement } from '../../../domain/checks/statements.js';
+import { quoteStatement, Statement } from '../../../domain/checks/statements.js';
 
 const QUERY = `
   SELECT (SELECT system_identifier FROM pg_control_system())::text AS system, pg_is_in_recovery() AS in_recovery,
@@ -111,7 +111,7 @@ export class LocalRoleReader implements LocalRoles {
     const session = `PID ${Number(row['pid'])} (${textOf(row['application_name'])})`;
     const state = behind === '' ? 'has it' : `waits for it behind PID ${behind}`;
     // `withoutStatements` hides what follows this label.
-    return oneLine(`${session} ${state}. QUERY: ${quoteStatement(textOf(row['query']))}`);
+    return oneLine(`${session} ${state}. QUERY: ${quoteStatement(new Statement(textOf(row['query'])))}`);
   }
 
   async endOwnSessions(signal: AbortSignal): Promise<void> {

@@ -2,12 +2,14 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { chooseAddress } from '../../src/setup/init/address-choice.js';
 import { checkAddress } from '../../src/setup/init/given-address.js';
+import { etcdSettings } from '../../src/setup/programs/configuration.js';
 
 const own = ['10.0.0.1', '192.168.0.1'];
 
 const check = (address: string, ...found: string[]): ReturnType<typeof checkAddress> =>
   checkAddress(
     { name: 'pg01', address },
+    false,
     () => (found.length > 0 ? Promise.resolve(found) : Promise.reject(new Error('ENOTFOUND'))),
     own,
   );
@@ -24,6 +26,21 @@ it('a name must lead to one address of this host', async () => {
   await assert.rejects(check('pg01', ...own), /several addresses/);
   await assert.rejects(check('pg01', '127.0.1.1'), /127\.0\.1\.1.*\/etc\/hosts/);
   await assert.rejects(check('pg02', '10.0.0.2'), /not this host's own/);
+});
+
+it('a witness keeps a name that only the other hosts can resolve to its address', async () => {
+  const witness = (address: string, ...found: string[]): ReturnType<typeof checkAddress> =>
+    checkAddress({ name: 'w', address }, true, () => Promise.resolve(found), own);
+  for (const found of [['127.0.1.1'], ['203.0.113.9'], ['127.0.1.1', '10.0.0.1']]) {
+    const { host, warning } = await witness('w.example.com', ...found);
+    assert.deepEqual(host, { name: 'w', address: 'w.example.com' });
+    assert.match(warning, /Every other host must resolve it/);
+    const settings = etcdSettings({ host, members: [], state: 'existing' });
+    assert.match(settings, /^ETCD_INITIAL_ADVERTISE_PEER_URLS=https:\/\/w\.example\.com:2380$/m);
+    assert.match(settings, /^ETCD_LISTEN_PEER_URLS=https:\/\/0\.0\.0\.0:2380$/m);
+  }
+  assert.equal((await witness('w.example.com', '10.0.0.1')).host.address, '10.0.0.1');
+  await assert.rejects(witness('localhost', '127.0.0.1'), /no other host can reach/);
 });
 
 it('what is neither an address nor a name is refused', async () => {

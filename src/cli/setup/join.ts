@@ -49,7 +49,9 @@ export const run: Command<'join'> = async (context) => {
   const found = await thisHost(config, address);
   // Nobody connects to an application host at this address.
   const { host, warning } =
-    app || config['member-address'] === '' ? { host: found, warning: '' } : await checkAddress(found);
+    app || config['member-address'] === ''
+      ? { host: found, warning: '' }
+      : await checkAddress(found, witness);
   context.stderr.write(warning);
   const system = new System(signal);
   await requirePackage(system, 'join');

@@ -8,16 +8,20 @@ import { ownAddresses, type Host } from '../host.js';
 /** The last part begins with a letter, because the resolver reads 10.1 and 0x7f as addresses. */
 const DNS_NAME = /^(?=.{1,253}$)([a-z\d][\w-]{0,62}\.)*[a-z][\w-]{0,62}$/;
 
+const LOCALHOST = /(^|\.)localhost(\.localdomain)?$/;
+
 const addressesOf = async (name: string): Promise<readonly string[]> =>
   (await lookup(name, { family: 4, all: true })).map(({ address }) => address);
 
 /**
  * Checks the option member-address, and resolves it if it is a name.
  * @param given has the option as its address
+ * @param isWitness only etcd connects to a witness, so its address may stay a name
  * @throws PgcmError `usage`
  */
 export async function checkAddress(
   given: Host,
+  isWitness = false,
   resolve: typeof addressesOf = addressesOf,
   own: readonly string[] = ownAddresses(),
 ): Promise<{ readonly host: Host; readonly warning: string }> {
@@ -44,6 +48,11 @@ export async function checkAddress(
   });
   const [address = '', ...others] = new Set(found);
   const loopback = found.find((one) => one.startsWith('127.'));
+  // etcd listens on all addresses, and advertises the name. What counts is how the other hosts resolve it.
+  if (isWitness && !LOCALHOST.test(dnsName) && (others.length > 0 || !own.includes(address))) {
+    const warning = `Warning: ${text} resolves to ${[address, ...others].join(', ')} here, so the cluster will use the name itself. Every other host must resolve it to an address that leads to ${name}.\n`;
+    return { host: given, warning };
+  }
   if (loopback !== undefined)
     throw refusal(
       `${text} resolves to ${loopback}, which no other host can reach. The usual cause is a line in /etc/hosts`,

@@ -1,10 +1,11 @@
-import { constants, lstat, open, readFile } from 'node:fs/promises';
+import { constants, lstat, mkdir, open, readlink, type FileHandle } from 'node:fs/promises';
 import { hostname } from 'node:os';
-import { dirname } from 'node:path';
-import { PgcmError } from '../domain/errors.js';
+import { basename, dirname, join } from 'node:path';
+import { hasCode, PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { exec, WHILE_ADVANCING, type ExecOptions } from '../util/exec.js';
 import { moveTree, removeFile, removeOwnFolder, removeTree } from '../util/files/folders.js';
+import { heldPath, inFolder, inRealFolder, isGuarded, readGuarded } from '../util/files/guarded-paths.js';
 import { ifExists } from '../util/files/if-exists.js';
 import { makeOpenFolders } from '../util/files/new-folders.js';
 import { syncFolder, writeDurably } from '../util/files/durable-write.js';
@@ -38,7 +39,10 @@ const TIMEOUT: Milliseconds = 60_000;
 /** Longer than systemd's own limits. A restart of PgBouncer waits for transactions. */
 export const UNIT_RESTART = { timeout: 240_000 } as const;
 
-/** Runs programs and writes files on this host, as root. No mode of a file or folder depends on the umask. */
+/**
+ * Runs programs and writes files on this host, as root. No mode of a file or folder depends on the umask. No other
+ * user's link leads it further than that user could go: see guarded-paths.ts.
+ */
 export class System {
   readonly #signal: AbortSignal;
 
@@ -70,7 +74,7 @@ export class System {
 
   /** Deletes a file, if it exists. */
   async removeFile(path: string): Promise<void> {
-    await removeFile(path);
+    await ifExists(inParent(path, removeFile));
   }
 
   /** Deletes folders of pgcm. Other disks that are mounted in them stay, and so do the real paths in `spared`. */
@@ -82,16 +86,18 @@ export class System {
   async move(from: string, to: string): Promise<void> {
     let number = 1;
     while (await this.exists(`${to}.~${number}~`)) number += 1;
-    await ifExists(moveTree(to, `${to}.~${number}~`));
+    await ifExists(inParent(to, (held) => moveTree(held, `${held}.~${number}~`)));
     const how = ['--archive', '--one-file-system', '--no-target-directory'];
-    await this.run('cp', [...how, '--', from, to], { timeout: WHILE_ADVANCING });
+    await inParent(from, (source) =>
+      inParent(to, (target) => this.run('cp', [...how, '--', source, target], { timeout: WHILE_ADVANCING })),
+    );
     await this.run('sync', ['--file-system', to], { timeout: WHILE_ADVANCING });
     await removeTree(from);
   }
 
   /** Returns the content of a file, or undefined if the file does not exist. */
   async read(path: string): Promise<string | undefined> {
-    return ifExists(readFile(path, 'utf8'));
+    return (await ifExists(readGuarded(path)))?.toString();
   }
 
   /** Creates a file if it is missing. An existing file is kept, because an administrator may have edited it. */
@@ -105,22 +111,41 @@ export class System {
    * @returns whether the content has changed
    */
   async write(path: string, content: string | Buffer, access: Access): Promise<boolean> {
-    if ((await ifExists(readFile(path)))?.equals(Buffer.from(content)) === true) {
-      if (await isLink(path)) return false;
-      await this.#setAccess(path, access);
-      // An earlier run may have been killed right after its rename.
-      await syncFolder(dirname(path));
-      return false;
-    }
+    const bytes = Buffer.from(content);
+    const present = await ifExists(readGuarded(path)).catch((error: unknown) => {
+      if (!hasCode(error, 'refused')) throw error;
+    });
+    const isSame = present?.equals(bytes) === true;
     await makeOpenFolders(dirname(path));
-    await writeDurably(path, content, { setAccess: (_, temporary) => this.#setAccess(temporary, access) });
+    await inParent(path, async (held) => {
+      if (isSame && (await this.#keep(held, access))) return;
+      await writeDurably(held, bytes, { setAccess: (file) => this.#setAccess(file, access) });
+    });
+    return !isSame;
+  }
+
+  /** Corrects the owner and mode of a file that has the right content. @returns false if it must be replaced instead */
+  async #keep(path: string, access: Access): Promise<boolean> {
+    if (await isLink(path)) return true;
+    const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+    try {
+      // With a hard link, chown would also give away the other file.
+      const found = await file.stat();
+      if (!found.isFile() || found.nlink > 1) return false;
+      await this.#setAccess(file, access);
+    } finally {
+      await file.close();
+    }
+    // An earlier run may have been killed right after its rename.
+    await syncFolder(dirname(path));
     return true;
   }
 
-  async #setAccess(path: string, { owner, mode }: Access): Promise<void> {
-    await this.run('chown', ['--no-dereference', owner, path]);
-    const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW);
-    await file.chmod(mode).finally(() => file.close());
+  async #setAccess(file: FileHandle, { owner, mode }: Access): Promise<void> {
+    const path = await readlink(heldPath(file));
+    const args = isGuarded() ? [owner, heldPath(file)] : ['--no-dereference', owner, path];
+    await this.run('chown', args, { what: `chown ${owner} ${path}` });
+    await file.chmod(mode);
   }
 
   /** Creates a folder, or changes its owner and mode. @throws PgcmError `refused` if the path is a link */
@@ -132,8 +157,14 @@ export class System {
         `${problem}. Replace the link with a folder, and run this command again`,
       );
     }
-    const [user = '', group = ''] = owner.split(':');
-    await this.run('install', ['-d', '-o', user, '-g', group, '-m', mode.toString(8), path]);
+    await makeOpenFolders(dirname(path));
+    await inParent(path, async (held) => {
+      await mkdir(held, { recursive: true, mode: 0o700 });
+      await inRealFolder(held, async (_, folder) => {
+        // Like chmod(1), this keeps the setgid bit of a folder.
+        await this.#setAccess(folder, { owner, mode: mode | ((await folder.stat()).mode & 0o2000) });
+      });
+    });
   }
 
   async exists(path: string): Promise<boolean> {
@@ -154,6 +185,11 @@ export class System {
 }
 
 export { shellWord } from '../util/text/shell-word.js';
+
+/** Gives `work` a form of `path` whose folder nobody can swap. */
+export function inParent<T>(path: string, work: (held: string) => Promise<T>): Promise<T> {
+  return inFolder(dirname(path), (parent) => work(join(parent, basename(path))));
+}
 
 async function isLink(path: string): Promise<boolean> {
   return (await ifExists(lstat(path)))?.isSymbolicLink() === true;

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { chown, mkdir, readdir, stat } from 'node:fs/promises';
-import { dirname, resolve } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 import process from 'node:process';
 import {
   examineCopy,
@@ -16,6 +16,7 @@ import { oneLine } from '../../domain/one-line.js';
 import { describeTarget, type Target } from '../../domain/backup/restore-target.js';
 import { exec, execOk } from '../../util/exec.js';
 import { removeTree } from '../../util/files/folders.js';
+import { inFolder } from '../../util/files/guarded-paths.js';
 import { makeOpenFolders, makeScratchFolder } from '../../util/files/new-folders.js';
 import { shellWord } from '../../util/text/shell-word.js';
 import type { CommandContext } from '../context.js';
@@ -140,6 +141,9 @@ async function prepareFolder(folder: string, uid: number, gid: number, signal: A
   if ((await exec('runuser', canEnter, { signal, timeout: 10_000 })).status !== 0) return;
   if (!(await stat(existing)).isDirectory()) return;
   await makeOpenFolders(dirname(folder));
-  await mkdir(folder, { recursive: true });
-  if ((await readdir(folder)).every((name) => name === 'lost+found')) await chown(folder, uid, gid);
+  if (existing !== folder)
+    await inFolder(dirname(folder), (parent) => mkdir(join(parent, basename(folder)), { recursive: true }));
+  await inFolder(folder, async (held) => {
+    if ((await readdir(held)).every((name) => name === 'lost+found')) await chown(held, uid, gid);
+  });
 }

@@ -1,26 +1,23 @@
-import { open, stat } from 'node:fs/promises';
 import { hostname, loadavg, machine, release, totalmem } from 'node:os';
-import { basename, dirname, join, resolve } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { versions } from 'node:process';
 import type { Loaded } from '../../config/load.js';
 import { declaration, optionNames, type Config } from '../../config/options.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { settingsOf } from '../../adapters/pgbouncer/endpoints/derive.js';
 import { DEFAULT_LOG_FILE } from '../../adapters/postgres/options.js';
 import { places } from '../../setup/places.js';
-import { runWithDeadline } from '../../util/time/deadline.js';
 import { exec } from '../../util/exec.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { roundedSize } from '../../util/text/sizes.js';
 import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 import { buildId, version } from '../../util/version.js';
+import { bouncerLog, collectorLog, settingsFile, tail } from './named-files.js';
 import type { Part } from './parts.js';
 import { withoutComments, withoutStatements } from './redact.js';
 
 const LIMIT: Milliseconds = 30_000;
 const LOG_LINES = 5_000;
-const LOG_BYTES = 1_024 ** 2;
 
 const UNITS = [
   'supervise',
@@ -45,16 +42,13 @@ export function hostParts(loaded: Loaded, signal: AbortSignal): readonly Part[] 
     { name: 'settings/pgcm.toml', read: () => Promise.resolve(optionsText(loaded)) },
     ...settings.map((path, at) => ({
       name: `settings/${at === 0 ? 'postgresql.conf' : basename(path)}`,
-      read: async () => withoutComments((await fileText(path, signal)) ?? ''),
+      read: async () => withoutComments((await settingsFile(path, signal))?.text ?? ''),
     })),
     ...UNITS.map((unit) => ({ name: `logs/pgcm-${unit}.log`, read: () => journal(`pgcm-${unit}`, signal) })),
     ...postgresLogs(config, signal),
     {
       name: 'logs/pgbouncer.log',
-      async read() {
-        const { logfile = '' } = settingsOf((await fileText(config['pgbouncer-config-file'], signal)) ?? '');
-        return logfile === '' ? journal('pgbouncer', signal) : tail(logfile, signal);
-      },
+      read: () => bouncerLog(config['pgbouncer-config-file'], signal, () => journal('pgbouncer', signal)),
     },
   ];
 }
@@ -110,18 +104,14 @@ function postgresFiles({
 
 function postgresLogs(config: Config, signal: AbortSignal): readonly Part[] {
   const data = config['postgres-data-dir'];
-  const read = async (path: string | undefined): Promise<string | undefined> => {
-    const text = path && (await tail(path, signal));
-    return text && withoutStatements(text);
-  };
-  const collected = async (): Promise<string | undefined> => {
-    const current = data && (await fileText(join(data, 'current_logfiles'), signal));
-    const file = /^stderr (.+)$/m.exec(current ?? '')?.[1];
-    return file && resolve(data, file);
-  };
+  const file = config['postgres-log-file'] || DEFAULT_LOG_FILE;
+  const clean = (text: string | undefined): string | undefined => text && withoutStatements(text);
   return [
-    { name: 'logs/postgresql.log', read: () => read(config['postgres-log-file'] || DEFAULT_LOG_FILE) },
-    { name: 'logs/postgresql-collector.log', read: async () => read(await collected()) },
+    { name: 'logs/postgresql.log', read: async () => clean(await tail(file, signal)) },
+    {
+      name: 'logs/postgresql-collector.log',
+      read: async () => clean(data && (await collectorLog(data, signal))),
+    },
   ];
 }
 
@@ -146,21 +136,4 @@ async function output(program: string, args: readonly string[], signal: AbortSig
 
 async function fileText(path: string, signal: AbortSignal): Promise<string | undefined> {
   return (await ifExists(readUserBytes(path, { limit: LARGE_FILE, signal })))?.toString('utf8');
-}
-
-/** The last whole lines of a log file. */
-function tail(path: string, signal: AbortSignal): Promise<string | undefined> {
-  return runWithDeadline(`reading ${path}`, LIMIT, signal, async () => {
-    const found = await ifExists(stat(path));
-    if (found?.isFile() !== true) return undefined;
-    const from = Math.max(0, found.size - LOG_BYTES);
-    const file = await open(path, 'r');
-    try {
-      const { buffer, bytesRead } = await file.read(Buffer.alloc(LOG_BYTES), 0, LOG_BYTES, from);
-      const text = buffer.toString('utf8', 0, bytesRead);
-      return from === 0 ? text : text.replace(/^[^\n]*\n?/, '');
-    } finally {
-      await file.close();
-    }
-  });
 }

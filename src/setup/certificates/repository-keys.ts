@@ -1,4 +1,4 @@
-import { readFile } from 'node:fs/promises';
+import { readGuarded } from '../../util/files/guarded-paths.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { derivedKey } from '../../util/crypto/seal.js';
 import { readAuthority } from './identity.js';
@@ -14,7 +14,7 @@ const keysIn = (text = ''): readonly string[] => text.match(/^[0-9a-f]{64}$/gm) 
 
 /** The newest comes first. Empty on a host that was set up by hand. */
 export async function repositoryKeys(): Promise<readonly Buffer[]> {
-  const text = await ifExists(readFile(places.repositoryKeys, 'utf8'));
+  const text = await ifExists(readGuarded(places.repositoryKeys).then(String));
   return keysIn(text).map((key) => Buffer.from(key, 'hex'));
 }
 

@@ -1,4 +1,4 @@
-import { readFile } from 'node:fs/promises';
+import { readGuarded } from '../../util/files/guarded-paths.js';
 import { removeFile } from '../../util/files/folders.js';
 import { packageFile } from '../../util/files/package-root.js';
 import type { System } from '../system.js';
@@ -12,7 +12,7 @@ const isOwn = async (system: System): Promise<boolean> =>
 /** Keeps an update of PgBouncer's package from restarting it. */
 export async function installRestartPolicy(system: System): Promise<void> {
   if ((await system.exists(POLICY_FILE)) && !(await isOwn(system))) return;
-  const script = await readFile(packageFile('templates', 'policy-rc.d'), 'utf8');
+  const script = (await readGuarded(packageFile('templates', 'policy-rc.d'))).toString();
   await system.write(POLICY_FILE, script, { owner: 'root:root', mode: 0o755 });
 }
 

@@ -1,11 +1,12 @@
-import { lstat, readFile, readlink, symlink } from 'node:fs/promises';
+import { lstat, readlink, symlink } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
+import { readGuarded } from '../../util/files/guarded-paths.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { exists, isWithin } from './join-files.js';
 import type { ConfigEntry, DatabaseAnswer } from './join-protocol.js';
-import type { System } from '../system.js';
+import { inParent, type System } from '../system.js';
 
 const owner = 'postgres:postgres';
 
@@ -54,10 +55,11 @@ async function create(
   path: string,
   entry: ConfigEntry,
 ): Promise<void> {
-  const link = async (target: string): Promise<void> => {
-    await symlink(target, path);
-    await system.run('chown', ['--no-dereference', owner, path]);
-  };
+  const link = (target: string): Promise<void> =>
+    inParent(path, async (held) => {
+      await symlink(target, held);
+      await system.run('chown', ['--no-dereference', owner, held]);
+    });
   if (entry.kind === 'link') return link(entry.target);
   if (entry.target !== undefined && (await exists(resolve(dirname(path), entry.target))))
     return link(entry.target);
@@ -70,7 +72,7 @@ async function differs(path: string, entry: ConfigEntry): Promise<boolean> {
   const found = await lstat(path);
   if (found.isSymbolicLink()) return (await readlink(path)) !== entry.target;
   if (entry.kind !== 'file') return entry.kind === 'link' || !found.isDirectory();
-  return !found.isFile() || (await readFile(path, 'base64')) !== entry.content;
+  return !found.isFile() || (await readGuarded(path)).toString('base64') !== entry.content;
 }
 
 /** Converts the answer of version 0.1.0, which has no folders. */

@@ -4,7 +4,8 @@ import { PgcmError } from '../../domain/errors.js';
 import type { FormerManager } from '../../domain/move/former-manager.js';
 import { moveTree } from '../../util/files/folders.js';
 import { removeFiles, systemdWord } from '../debian/guard.js';
-import { worldReadable, type System } from '../system.js';
+import { COPY_ENDING } from '../takeover/copies.js';
+import { inParent, worldReadable, type System } from '../system.js';
 import { processesOf } from '../takeover/other-managers.js';
 import { setAside, type MovingHost } from './moving-host.js';
 
@@ -43,14 +44,15 @@ export async function stopFormer(system: System, manager: FormerManager, host: M
   if (await system.exists(launch.configFile)) {
     // A tool such as Ansible may have put the file back. Both versions are kept.
     if (await system.exists(setAside(launch))) await system.move(launch.configFile, setAside(launch));
-    else await moveTree(launch.configFile, setAside(launch));
+    else await inParent(launch.configFile, (held) => moveTree(held, held + COPY_ENDING));
   }
   await system.run('sync', ['--', UNITS, dirname(blockOf(host)), dirname(launch.configFile)]);
 }
 
 export async function startFormer(system: System, host: MovingHost): Promise<void> {
   const { unit, launch } = host;
-  if (!(await system.exists(launch.configFile))) await moveTree(setAside(launch), launch.configFile);
+  if (!(await system.exists(launch.configFile)))
+    await inParent(launch.configFile, (held) => moveTree(held + COPY_ENDING, held));
   await removeFiles(system, [blockOf(host)]);
   await system.run('sync', ['--', UNITS, dirname(launch.configFile)]);
   await system.run('systemctl', ['start', unit], { timeout: 300_000 });

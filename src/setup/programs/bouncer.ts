@@ -1,5 +1,6 @@
-import { lstat, readFile } from 'node:fs/promises';
+import { lstat } from 'node:fs/promises';
 import { hostname } from 'node:os';
+import { readGuarded } from '../../util/files/guarded-paths.js';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { withListenAddr } from './listen.js';
 import { EtcdProxyRegistry } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
@@ -52,7 +53,7 @@ export async function localBouncer(system: System, port: number = ports.bouncer)
 
 /** Returns the template that this build writes for a new host. @param port the port of PostgreSQL */
 export async function newTemplate(host: 'database' | 'app', port: number): Promise<string> {
-  const example = await readFile(packageFile('templates', 'pgbouncer.ini.template'), 'utf8');
+  const example = (await readGuarded(packageFile('templates', 'pgbouncer.ini.template'))).toString();
   // A log file on a disk that hangs would stop PgBouncer. The journal gets the same lines, through a buffer.
   return bouncerTemplate(example, host, port).replace(/^logfile = .*\n/m, '');
 }
@@ -118,7 +119,7 @@ async function editTemplate(system: System, change: (text: string) => string): P
 
 /** Gives Debian's pgbouncer.service enough open files from its next start on, and decides how it restarts. */
 export async function installDropIn(system: System): Promise<void> {
-  const settings = await readFile(packageFile('systemd', 'pgbouncer.conf'), 'utf8');
+  const settings = (await readGuarded(packageFile('systemd', 'pgbouncer.conf'))).toString();
   await system.write(places.bouncerDropIn, settings, worldReadable);
   await installRestartPolicy(system);
   await system.run('systemctl', ['daemon-reload']);
@@ -148,8 +149,7 @@ async function takeOverPooled(system: System, signal: AbortSignal): Promise<void
 /** Empties the list of users that `pgcm proxy` has written, because it has passwords. */
 export async function forgetUsers(system: System): Promise<void> {
   const path = places.bouncerUsers;
-  if ((await system.read(path)) !== undefined && !(await isSitesOwn(path)))
-    await system.write(path, '', file);
+  if ((await system.exists(path)) && !(await isSitesOwn(path))) await system.write(path, '', file);
 }
 
 /** Whether this file in PgBouncer's folder exists, and `pgcm proxy` has not written it. */

@@ -1,4 +1,4 @@
-import { readFile } from 'node:fs/promises';
+import { readGuarded } from '../../util/files/guarded-paths.js';
 import { packageFile } from '../../util/files/package-root.js';
 
 const CLIENT_TLS = `
@@ -15,7 +15,9 @@ client_tls_key_file = /etc/pgcm/tls/postgres.key`;
  * @param port the port of PostgreSQL
  */
 export async function releasedTemplates(host: 'database' | 'app', port: number): Promise<readonly string[]> {
-  const example = await readFile(packageFile('templates', 'released', 'ac0a86a8.ini.template'), 'utf8');
+  const example = (
+    await readGuarded(packageFile('templates', 'released', 'ac0a86a8.ini.template'))
+  ).toString();
   const ac0a86a8 = example
     .replace('\napp = host={{.Host}} port=5432 dbname=app', `\n* = host={{.Host}} port=${port}`)
     .replace('{{/each}} port=5432', `{{/each}} port=${port}`)

@@ -1,7 +1,8 @@
-import { constants, open } from 'node:fs/promises';
+import { lstat } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { editable, type EditableText } from '../../util/files/editable-text.js';
+import { openGuarded } from '../../util/files/guarded-paths.js';
 import { formatSize } from '../../util/text/sizes.js';
 import { LARGE_FILE } from '../../util/files/user-file.js';
 import type { Access, System } from '../system.js';
@@ -17,9 +18,12 @@ export interface SiteFile extends EditableText {
  * @throws PgcmError `refused`
  */
 export async function readSiteFile(path: string): Promise<SiteFile> {
-  const { O_RDONLY, O_NOFOLLOW, O_NONBLOCK } = constants;
+  const refusal = (why: string): PgcmError =>
+    new PgcmError('refused', `cannot update ${path} on ${hostname()}: ${why}, and run this command again`);
+  if ((await lstat(path).catch(() => undefined))?.isSymbolicLink() === true)
+    throw refusal('it is a symbolic link. Replace the link with a copy of its target');
   try {
-    const file = await open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
+    const file = await openGuarded(path);
     try {
       const found = await file.stat();
       if (!found.isFile()) throw new Error('it is not a regular file');
@@ -30,14 +34,7 @@ export async function readSiteFile(path: string): Promise<SiteFile> {
       await file.close();
     }
   } catch (error) {
-    const isLink = error instanceof Error && 'code' in error && error.code === 'ELOOP';
-    const why = isLink
-      ? 'it is a symbolic link. Replace the link with a copy of its target'
-      : `${describeError(error)}. Restore the file`;
-    throw new PgcmError(
-      'refused',
-      `cannot update ${path} on ${hostname()}: ${why}, and run this command again`,
-    );
+    throw refusal(`${describeError(error)}. Restore the file`);
   }
 }
 
@@ -45,8 +42,7 @@ export async function readSiteFile(path: string): Promise<SiteFile> {
 export async function replaceSiteFile(system: System, file: SiteFile, text: string): Promise<string> {
   const { path, access } = file;
   let copy = `${path}.before-update`;
-  for (let number = 2; (await system.read(copy)) !== undefined; number += 1)
-    copy = `${path}.before-update.${number}`;
+  for (let number = 2; await system.exists(copy); number += 1) copy = `${path}.before-update.${number}`;
   await system.write(copy, file.toBytes(file.text), access);
   await system.write(path, file.toBytes(text), access);
   return copy;

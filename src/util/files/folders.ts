@@ -1,6 +1,7 @@
 import { lstat, readdir, readFile, realpath, rename, rm, rmdir, unlink } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
+import { inFolder, inRealFolder, isGuarded } from './guarded-paths.js';
 import { ifExists } from './if-exists.js';
 
 /**
@@ -57,9 +58,24 @@ export async function removeOwnFolder(path: string, spared: readonly string[] = 
 }
 
 async function removeExcept(path: string, kept: readonly string[]): Promise<void> {
-  if (!kept.some((one) => isWithin(one, path))) return rm(path, { recursive: true, force: true });
+  if (!kept.some((one) => isWithin(one, path))) return removeAll(path);
   if (kept.includes(path) || (await ifExists(lstat(path)))?.isDirectory() !== true) return;
   for (const name of await readdir(path)) await removeExcept(join(path, name), kept);
+}
+
+async function removeAll(path: string): Promise<void> {
+  if (!isGuarded()) return rm(path, { recursive: true, force: true });
+  await ifExists(inFolder(dirname(path), (parent) => removeHeld(Buffer.from(join(parent, basename(path))))));
+}
+
+/** Node's rm works by path, so the owner of a folder could swap it for a symlink while root is in it. */
+async function removeHeld(path: Buffer): Promise<void> {
+  if (!(await lstat(path)).isDirectory()) return unlink(path);
+  await inRealFolder(path, async (folder) => {
+    for (const name of await readdir(folder, 'buffer'))
+      await ifExists(removeHeld(Buffer.concat([Buffer.from(`${folder}/`), name])));
+  });
+  await rmdir(path);
 }
 
 /**
@@ -84,5 +100,8 @@ export async function removeIfEmpty(folder: string): Promise<void> {
 
 /** Resolves the links above `path`, but not `path` itself. */
 async function located(path: string): Promise<string> {
-  return join((await ifExists(realpath(dirname(path)))) ?? dirname(path), basename(path));
+  return join(
+    (await ifExists(inFolder(dirname(path), (parent) => realpath(parent)))) ?? dirname(path),
+    basename(path),
+  );
 }

@@ -1,6 +1,7 @@
 import { constants, mkdir, mkdtemp, open, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
+import { inFolder } from './guarded-paths.js';
 import { ifExists } from './if-exists.js';
 
 /**
@@ -10,6 +11,10 @@ import { ifExists } from './if-exists.js';
 export async function makeOpenFolders(path: string): Promise<void> {
   if ((await ifExists(stat(path))) !== undefined) return;
   await makeOpenFolders(dirname(path));
+  await inFolder(dirname(path), (parent) => makeOpenFolder(join(parent, basename(path))));
+}
+
+async function makeOpenFolder(path: string): Promise<void> {
   if ((await mkdir(path, { recursive: true, mode: 0o755 })) === undefined) return;
   // The owner of the parent could have put a link in its place.
   const folder = await open(path, constants.O_DIRECTORY | constants.O_NOFOLLOW);

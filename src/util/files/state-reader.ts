@@ -1,8 +1,8 @@
-import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { quote } from '../../domain/address.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import { shellWord } from '../text/shell-word.js';
+import { readGuarded } from './guarded-paths.js';
 import { ifExists } from './if-exists.js';
 import { damageMeanings, type StateFile } from './state-damage.js';
 
@@ -20,7 +20,7 @@ export type StateReading<T> =
  * @throws PgcmError `invalid-answer` with the remedy, or the parser's `unsupported` for a newer format
  */
 export async function readState<T>(file: string, ...reading: StateReading<T>): Promise<T | undefined> {
-  const text = await ifExists(readFile(file, 'utf8'));
+  const text = (await ifExists(readGuarded(file)))?.toString();
   return text === undefined ? undefined : stateIn(text, file, ...reading);
 }
 

@@ -7,6 +7,7 @@ import { editable, FOREIGN_BYTE } from './editable-text.js';
 import { MissingFile } from './if-exists.js';
 import { formatSize } from '../text/sizes.js';
 import { fileCache } from './file-cache.js';
+import { openGuarded } from './guarded-paths.js';
 
 /** The size limit of pgcm's configuration file, and of password files and token files. */
 export const SMALL_FILE = 1_024 ** 2;
@@ -15,6 +16,9 @@ export const LARGE_FILE = 16 * 1_024 ** 2;
 
 /** Without a timeout, a read from a network mount could hang forever. */
 const TIMEOUT: Milliseconds = 10_000;
+
+/** What the shell has opened for pgcm may be a pipe, or a file without a name. */
+const OWN_DESCRIPTOR = /^\/(dev\/(null|stdin|fd\/\d+)|proc\/(self|\d+)\/fd\/\d+)$/;
 
 const CHUNK = 64 * 1_024;
 
@@ -29,7 +33,7 @@ export interface ReadLimits {
 }
 
 /**
- * Reads a file that an administrator has named or written. Follows symbolic links. To allow a missing file, wrap the
+ * Reads a file that an administrator has named or written. Follows symbolic links, as `openGuarded` does. To allow a missing file, wrap the
  * call in ifExists().
  * @throws PgcmError `usage` if the file cannot be read, is too large or is no regular file. The message begins with
  * the path.
@@ -100,7 +104,7 @@ async function readUpTo(path: string, limit: number, signal: AbortSignal): Promi
 }
 
 async function readChunks(path: string, limit: number, signal: AbortSignal): Promise<Buffer | undefined> {
-  const file = await open(path, 'r');
+  const file = await (OWN_DESCRIPTOR.test(path) ? open(path, 'r') : openGuarded(path));
   try {
     // The size of a pipe is unknown, and a file may grow.
     const chunks: Buffer[] = [];

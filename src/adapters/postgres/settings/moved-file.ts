@@ -1,4 +1,4 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { closeSync, constants, existsSync, openSync, readFileSync } from 'node:fs';
 import { statePath } from '../../../util/files/state-paths.js';
 import { asText, stateIn } from '../../../util/files/state-reader.js';
 
@@ -14,8 +14,18 @@ export function configFileInUse(named: string, stateDirectory: string): string {
   if (named === '' || existsSync(named)) return named;
   const file = statePath(stateDirectory, 'moved-from');
   try {
-    return stateIn(readFileSync(file, 'utf8'), file, 'moved-from', path, named) === named ? '' : named;
+    return stateIn(noteIn(file), file, 'moved-from', path, named) === named ? '' : named;
   } catch {
     return named;
+  }
+}
+
+/** Root reads this too, in a folder of postgres. A symlink to a device, or a FIFO, must not keep it waiting. */
+function noteIn(file: string): string {
+  const fd = openSync(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+  try {
+    return readFileSync(fd, 'utf8');
+  } finally {
+    closeSync(fd);
   }
 }

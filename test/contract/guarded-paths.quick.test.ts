@@ -19,6 +19,7 @@ import {
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
+import { problemOfIni } from '../../src/adapters/pgbouncer/ini-check.js';
 import { hostParts } from '../../src/cli/report/host.js';
 import { collect, type Collected } from '../../src/cli/report/parts.js';
 import { loadConfig } from '../../src/config/load.js';
@@ -106,6 +107,14 @@ describe('root, in a folder of postgres,', () => {
     assert.match((await system.read('/proc/net/tcp')) ?? '', /local_address/);
     assert.equal(await system.read(link('gone', 'dangling')), undefined);
     await assert.rejects(readSiteFile(join(data, 'gone')), new RegExp(`open '${data}/gone'`));
+  });
+
+  it("quotes nothing from a closed file that PgBouncer's template includes", async () => {
+    writeFileSync(secret, `key${SECRET} = 1\n`);
+    const around = { dialect: undefined, file: join(data, 'pgbouncer.ini'), signal };
+    assert.equal(await problemOfIni(`%include ${secret}\n`, around), undefined);
+    chmodSync(secret, 0o640);
+    assert.match((await problemOfIni(`%include ${secret}\n`, around))?.why ?? '', /7391/);
   });
 
   it('changes nothing in a folder that postgres cannot write', async () => {

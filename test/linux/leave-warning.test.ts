@@ -11,6 +11,8 @@ it('leave warns of kept commits before it turns to etcd', async (t) => {
   t.mock.method(process as { getuid(): number }, 'getuid', () => 0);
   t.mock.method(System.prototype, 'exists', () => Promise.resolve(false));
   t.mock.method(System.prototype, 'read', () => Promise.resolve(undefined));
+  // Only the reads of a user other than root go through readFile.
+  t.mock.method(process as { geteuid(): number }, 'geteuid', () => 1);
   t.mock.method(files, 'readFile', () => Promise.resolve('a damaged note of kept commits'));
   syncBuiltinESMExports();
   t.after(() => {

@@ -4,6 +4,7 @@ import { quote } from '../../domain/address.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { decodeExactly } from '../../util/files/editable-text.js';
+import { folderOwner } from '../../util/files/guarded-paths.js';
 import { MissingFile } from '../../util/files/if-exists.js';
 import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 import { isFullyKnown, parameterProblem, sectionProblem, settingProblem, type Dialect } from './dialect.js';
@@ -106,7 +107,8 @@ async function includeProblem(path: string, reading: Reading, depth: number): Pr
   let text: string | undefined;
   try {
     // A relative path starts in the working directory of PgBouncer, which pgcm does not know.
-    const limits = { limit: LARGE_FILE, timeout: TIMEOUT, signal: reading.signal };
+    const namedBy = await folderOwner(reading.file);
+    const limits = { limit: LARGE_FILE, timeout: TIMEOUT, signal: reading.signal, namedBy };
     if (isAbsolute(path)) text = decodeExactly(await readUserBytes(path, limits));
   } catch (error) {
     if (reading.signal.aborted) throw error;

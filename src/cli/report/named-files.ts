@@ -1,10 +1,10 @@
 import { stat, type FileHandle } from 'node:fs/promises';
-import { dirname, join, resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { settingsOf } from '../../adapters/pgbouncer/endpoints/derive.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { exec } from '../../util/exec.js';
-import { openGuarded, type Chooser } from '../../util/files/guarded-paths.js';
+import { folderOwner, openGuarded, type Chooser } from '../../util/files/guarded-paths.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { LARGE_FILE } from '../../util/files/user-file.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
@@ -26,10 +26,10 @@ interface Settings {
 /** A configuration file, with the rights of its folder's owner. */
 export async function settingsFile(path: string, signal: AbortSignal): Promise<Settings | undefined> {
   return reading(path, signal, async () => {
-    const folder = { uid: (await stat(dirname(path))).uid, role: `owns ${dirname(path)}` };
-    return withFile(path, [folder], async (file) => ({
+    const owner = await folderOwner(path);
+    return withFile(path, owner, async (file) => ({
       text: await lastLines(file, LARGE_FILE),
-      authors: [...new Set([folder.uid, (await file.stat()).uid])].map((uid) => ({
+      authors: [...new Set([...owner, await file.stat()].map(({ uid }) => uid))].map((uid) => ({
         uid,
         role: `can name any file in ${path}`,
       })),

@@ -1,4 +1,5 @@
 import { lstat } from 'node:fs/promises';
+import { readGuarded } from '../../util/files/guarded-paths.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import type { System } from '../system.js';
 
@@ -24,7 +25,14 @@ export async function keepCopy(system: System, path: string, user: string): Prom
   const copies = await copiesOf(path);
   const [newest, next] = [copies.at(-1), copyOf(path, copies.length + 1)];
   const options = { as: user, what: `copying ${path} to ${next} as the user ${user}` };
-  if (newest !== undefined && (await system.succeeds('cmp', ['-s', '--', path, newest], options))) return;
+  const isSame = (copy: string): Promise<boolean> =>
+    user === 'root'
+      ? Promise.all([readGuarded(path), readGuarded(copy)]).then(
+          ([one, other]) => one.equals(other),
+          () => false,
+        )
+      : system.succeeds('cmp', ['-s', '--', path, copy], options);
+  if (newest !== undefined && (await isSame(newest))) return;
   const keep = user === 'root' ? '--archive' : '--preserve=mode,timestamps';
   await system.run('cp', [keep, '--no-target-directory', '--remove-destination', '--', path, next], options);
   if (user !== 'root') await system.run('sync', ['--', next], options);

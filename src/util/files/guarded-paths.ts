@@ -1,11 +1,12 @@
 import { existsSync, readlinkSync, type Stats } from 'node:fs';
-import { constants, lstat, open, readFile, readlink, type FileHandle } from 'node:fs/promises';
+import { constants, lstat, open, readFile, readlink, stat, type FileHandle } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { dirname, isAbsolute, join } from 'node:path';
 import { cwd, geteuid } from 'node:process';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { exec } from '../exec.js';
+import { ifExists } from './if-exists.js';
 
 /**
  * How root opens a path that another user can redirect. The path is resolved one component at a time, and each is held
@@ -51,6 +52,12 @@ export async function openGuarded(path: string, onBehalfOf: readonly Chooser[] =
       await requireRight(chooser, 'read', path, found);
     return open(heldPath(found.handle), O_RDONLY);
   });
+}
+
+/** The owner of a file's folder, who decides what the file says. */
+export async function folderOwner(file: string): Promise<readonly Chooser[]> {
+  const found = isGuarded() ? await ifExists(stat(dirname(file))) : undefined;
+  return found === undefined ? [] : [{ uid: found.uid, role: `owns ${dirname(file)}` }];
 }
 
 /** Like `readFile`, through `openGuarded`. */
@@ -113,7 +120,9 @@ async function holding<T>(path: string, work: (found: Found) => Promise<T>): Pro
           continue;
         }
         if ((links += 1) > MOST_LINKS)
-          throw new PgcmError('refused', `${path} on ${hostname()} has a loop of symbolic links`);
+          throw Object.assign(new Error(`ELOOP: too many symbolic links encountered, open '${path}'`), {
+            code: 'ELOOP',
+          });
         const role = `owns the symbolic link ${join(real, name)}`;
         // Node.js cannot read a link by its descriptor.
         const target = await readlink(entry);

@@ -7,7 +7,7 @@ import { editable, FOREIGN_BYTE } from './editable-text.js';
 import { MissingFile } from './if-exists.js';
 import { formatSize } from '../text/sizes.js';
 import { fileCache } from './file-cache.js';
-import { openGuarded } from './guarded-paths.js';
+import { openGuarded, type Chooser } from './guarded-paths.js';
 
 /** The size limit of pgcm's configuration file, and of password files and token files. */
 export const SMALL_FILE = 1_024 ** 2;
@@ -30,6 +30,8 @@ export interface ReadLimits {
   readonly limit: number;
   readonly signal?: AbortSignal;
   readonly timeout?: Limit;
+  /** The users who have named the file. Root reads it only if they could. */
+  readonly namedBy?: readonly Chooser[];
 }
 
 /**
@@ -39,11 +41,13 @@ export interface ReadLimits {
  * the path.
  */
 export async function readUserBytes(path: string, limits: ReadLimits): Promise<Buffer> {
-  const { limit, signal = new AbortController().signal, timeout = TIMEOUT } = limits;
+  const { limit, signal = new AbortController().signal, timeout = TIMEOUT, namedBy = [] } = limits;
   let bytes: Buffer | undefined;
   try {
     bytes = await runWithDeadline(`reading ${path}`, timeout, signal, (within) =>
-      reads.ask(`reading up to ${limit} bytes of ${path}`, within, (on) => readUpTo(path, limit, on)),
+      namedBy.length > 0
+        ? readChunks(path, limit, within, namedBy)
+        : reads.ask(`reading up to ${limit} bytes of ${path}`, within, (on) => readUpTo(path, limit, on)),
     );
   } catch (error) {
     if (signal.aborted) throw error;
@@ -103,8 +107,14 @@ async function readUpTo(path: string, limit: number, signal: AbortSignal): Promi
   return fileCache.readWith(path, found, () => readChunks(path, limit, signal));
 }
 
-async function readChunks(path: string, limit: number, signal: AbortSignal): Promise<Buffer | undefined> {
-  const file = await (OWN_DESCRIPTOR.test(path) ? open(path, 'r') : openGuarded(path));
+async function readChunks(
+  path: string,
+  limit: number,
+  signal: AbortSignal,
+  namedBy: readonly Chooser[] = [],
+): Promise<Buffer | undefined> {
+  const isOwn = namedBy.length === 0 && OWN_DESCRIPTOR.test(path);
+  const file = await (isOwn ? open(path, 'r') : openGuarded(path, namedBy));
   try {
     // The size of a pipe is unknown, and a file may grow.
     const chunks: Buffer[] = [];

@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import type { LostData } from '../../../domain/server.js';
+import { readGuarded } from '../../../util/files/guarded-paths.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { makeFolder, removeDurably, replaceDurably } from '../files.js';
 import type { ServerOptions } from '../options.js';
@@ -49,7 +50,7 @@ export async function unfinishedWork(options: Place): Promise<UnfinishedWork | u
     (text) => work.parse(text.trim()),
     'unknown',
   );
-  return marked === 'create' || (await ifExists(readFile(exchangeFile(options)))) === undefined
+  return marked === 'create' || (await ifExists(readGuarded(exchangeFile(options)))) === undefined
     ? marked
     : 'copy';
 }
@@ -59,7 +60,7 @@ export const exchangeFile = ({ stateDirectory }: Place): string => statePath(sta
 
 /** Whether the host had this data before it joined, and no comparison has found it harmless. */
 export async function isEarlierData(options: Place): Promise<boolean> {
-  return (await ifExists(readFile(statePath(options.stateDirectory, 'earlier-data')))) !== undefined;
+  return (await ifExists(readGuarded(statePath(options.stateDirectory, 'earlier-data')))) !== undefined;
 }
 
 /** Remembers that pgcm has just initialized the data directory, and that PostgreSQL has never run on it. */

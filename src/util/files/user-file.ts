@@ -7,6 +7,7 @@ import { editable, FOREIGN_BYTE } from './editable-text.js';
 import { MissingFile } from './if-exists.js';
 import { formatSize } from '../text/sizes.js';
 import { fileCache } from './file-cache.js';
+import { openGuarded, type Chooser } from './guarded-paths.js';
 
 /** The size limit of pgcm's configuration file, and of password files and token files. */
 export const SMALL_FILE = 1_024 ** 2;
@@ -15,6 +16,9 @@ export const LARGE_FILE = 16 * 1_024 ** 2;
 
 /** Without a timeout, a read from a network mount could hang forever. */
 const TIMEOUT: Milliseconds = 10_000;
+
+/** What the shell has opened for pgcm may be a pipe, or a file without a name. */
+const OWN_DESCRIPTOR = /^\/(dev\/(null|stdin|fd\/\d+)|proc\/(self|\d+)\/fd\/\d+)$/;
 
 const CHUNK = 64 * 1_024;
 
@@ -26,20 +30,24 @@ export interface ReadLimits {
   readonly limit: number;
   readonly signal?: AbortSignal;
   readonly timeout?: Limit;
+  /** The users who have named the file. Root reads it only if they could. */
+  readonly namedBy?: readonly Chooser[];
 }
 
 /**
- * Reads a file that an administrator has named or written. Follows symbolic links. To allow a missing file, wrap the
+ * Reads a file that an administrator has named or written. Follows symbolic links, as `openGuarded` does. To allow a missing file, wrap the
  * call in ifExists().
  * @throws PgcmError `usage` if the file cannot be read, is too large or is no regular file. The message begins with
  * the path.
  */
 export async function readUserBytes(path: string, limits: ReadLimits): Promise<Buffer> {
-  const { limit, signal = new AbortController().signal, timeout = TIMEOUT } = limits;
+  const { limit, signal = new AbortController().signal, timeout = TIMEOUT, namedBy = [] } = limits;
   let bytes: Buffer | undefined;
   try {
     bytes = await runWithDeadline(`reading ${path}`, timeout, signal, (within) =>
-      reads.ask(`reading up to ${limit} bytes of ${path}`, within, (on) => readUpTo(path, limit, on)),
+      namedBy.length > 0
+        ? readChunks(path, limit, within, namedBy)
+        : reads.ask(`reading up to ${limit} bytes of ${path}`, within, (on) => readUpTo(path, limit, on)),
     );
   } catch (error) {
     if (signal.aborted) throw error;
@@ -99,8 +107,14 @@ async function readUpTo(path: string, limit: number, signal: AbortSignal): Promi
   return fileCache.readWith(path, found, () => readChunks(path, limit, signal));
 }
 
-async function readChunks(path: string, limit: number, signal: AbortSignal): Promise<Buffer | undefined> {
-  const file = await open(path, 'r');
+async function readChunks(
+  path: string,
+  limit: number,
+  signal: AbortSignal,
+  namedBy: readonly Chooser[] = [],
+): Promise<Buffer | undefined> {
+  const isOwn = namedBy.length === 0 && OWN_DESCRIPTOR.test(path);
+  const file = await (isOwn ? open(path, 'r') : openGuarded(path, namedBy));
   try {
     // The size of a pipe is unknown, and a file may grow.
     const chunks: Buffer[] = [];

@@ -206,7 +206,8 @@ async function requireRight(
 
 /** Puts the real path into the message of an error. */
 function renamed(error: unknown, handle: FileHandle, real: string): unknown {
-  if (error instanceof Error) {
+  // The message of a DOMException, such as that of an abort, is read-only.
+  if (error instanceof Error && !(error instanceof DOMException)) {
     const held = new RegExp(`${heldPath(handle)}(/|\\b)`, 'g');
     error.message = error.message.replace(held, (_, slash: string) => join(real, slash));
   }

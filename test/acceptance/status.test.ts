@@ -58,7 +58,8 @@ describe('pgcm status and pgcm history on a real cluster', () => {
       );
     const lines = stdout.split('\n').filter((line) => !line.startsWith('Note '));
     assert.match(stdout, new RegExp(`^All is well\\. ${primary} is the primary`));
-    assert.ok(stdout.trimEnd().split('\n').length <= 12, stdout);
+    // If there are notes, one more line has their names for pgcm explain.
+    assert.ok(stdout.trimEnd().split('\n').length <= (json.notes.length === 0 ? 12 : 13), stdout);
     for (const line of lines) assert.ok(line.length <= 80, line);
   });
 

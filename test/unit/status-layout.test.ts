@@ -92,6 +92,17 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     assert.match(shown({ findings }), /^Running .*reboots\nRunning .*replaced\nNote .*backups$/m);
   });
 
+  it('names each cause once for pgcm explain, and with --verbose also its consequences', () => {
+    const found = judge([
+      notice('backup', '', 'there are no backups'),
+      finding('member-down', 'pg02', 'is offline'),
+      finding('member-down', 'pg03', 'is stopped'),
+      finding('no-answer', 'pg02', 'no connection'),
+    ]);
+    assert.match(shown(found), /^Help {6}pgcm explain member-down backup$/m);
+    assert.match(shown(found, true), /^Help {6}pgcm explain member-down no-answer backup$/m);
+  });
+
   it('with --verbose has the rest', () => {
     const text = shown({}, true);
     for (const part of [

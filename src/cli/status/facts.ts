@@ -72,6 +72,12 @@ export function noteFacts(notes: readonly Cause<Finding>[]): readonly Line[] {
   });
 }
 
+/** Names the findings in the order in which the status shows them. */
+export function explainFact(causes: readonly Cause<Finding>[]): readonly Line[] {
+  const kinds = new Set(causes.map(({ first }) => first.kind));
+  return kinds.size === 0 ? [] : [{ ...fact('Help', `pgcm explain ${[...kinds].join(' ')}`), tone: 'faint' }];
+}
+
 export function withJobsTogether(facts: readonly Line[]): readonly Line[] {
   const jobs = facts.filter(({ text }) => text.startsWith(fact('Running', '').text));
   return facts.flatMap((line) => (line === jobs[0] ? jobs : jobs.includes(line) ? [] : [line]));

@@ -3,6 +3,7 @@ import { paragraphs, type Line } from '../terminal/lines.js';
 import { LONGEST_ENTRY, plainUpTo } from '../text/format.js';
 import { eventLines, type ClusterEvent } from './events.js';
 import {
+  explainFact,
   isRunningJob,
   lastEventFact,
   mainFacts,
@@ -60,7 +61,11 @@ export function statusLines(
     ),
     problemLines({ title: 'Not known', tone: 'doubtful' }, of('unknown')),
     memberTable(status, verbose),
-    withJobsTogether([...facts, ...noteFacts(of('note'))]),
+    withJobsTogether([
+      ...facts,
+      ...noteFacts(of('note')),
+      ...explainFact([...of('problem'), ...of('unknown'), ...of('note')]),
+    ]),
     doingLines(status, verbose),
     proxyTable(status, verbose),
     verbose ? eventLines(events?.slice(0, VERBOSE_EVENTS)) : [],

@@ -1,30 +1,40 @@
-import { findingKinds, rowOf, type KindRow } from '../../src/domain/checks/finding-kinds.js';
+import { posix } from 'node:path';
+import { explainedGroups } from '../../src/cli/explain/catalogue.js';
+import type { ExplainedGroup, Explanation } from '../../src/domain/checks/explanation.js';
+import { rowOf } from '../../src/domain/checks/finding-kinds.js';
+import { code, replaceGenerated, table } from './markdown.js';
 
-const columns: readonly ((row: KindRow) => string | undefined)[] = [
-  ({ status }) => (status === 'needed' ? 'problem if needed' : status),
-  ({ switchover }) => (switchover === 'target' ? 'overridable for the target' : switchover),
-  ({ alert }) => (typeof alert === 'object' ? `none: ${alert.none}` : alert),
-];
+const HEADS = ['finding', 'in status', 'in a switchover', 'alert', 'meaning', 'risk', 'what to do'];
 
-/**
- * Fills in the weights and alerts in docs/reference/findings.md. The first and the last cell of a row are written by hand.
- * @throws Error unless the page has exactly the kinds of the table
- */
+/** Writes the sections of docs/reference/findings.md from the texts of `pgcm explain`. */
 export function withFindingWeights(document: string): string {
-  const missing = new Set(Object.keys(findingKinds));
-  const page = document.replaceAll(/^\| (`.*) \|$/gm, (_, row: string) => {
-    const [first = '', ...rest] = row.split(' | ');
-    const kinds = first.replaceAll('`', '').split(', ');
-    for (const kind of kinds) {
-      if (!(kind in findingKinds)) throw new Error(`findings.md has the unknown kind ${kind}`);
-      missing.delete(kind);
-    }
-    const cells = columns.map((column) => {
-      const values = kinds.map((kind) => column(rowOf(kind)) ?? '-');
-      return new Set(values).size === 1 ? values[0] : values.join(', ');
-    });
-    return `| ${[first, ...cells, rest.at(-1)].join(' | ')} |`;
-  });
-  if (missing.size > 0) throw new Error(`findings.md needs a row for: ${[...missing].join(', ')}`);
-  return page;
+  return replaceGenerated(document, 'findings', explainedGroups.map(section).join('\n'));
+}
+
+function section({ title, intro, kinds, remarks = {} }: ExplainedGroup): string {
+  const differences = Object.entries(remarks).map(([kind, text]) => `- ${code(kind)}: ${text}\n`);
+  return [
+    `## ${title}\n`,
+    ...(intro === undefined ? [] : [`${intro}\n`]),
+    table([HEADS, ...Object.entries(kinds).map(([kind, explanation]) => row(kind, explanation))]),
+    ...(differences.length === 0 ? [] : ['Some of the general findings differ:\n', differences.join('')]),
+  ].join('\n');
+}
+
+function row(kind: string, { means, risk, cure, see = [] }: Explanation): readonly string[] {
+  const { status = '-', switchover = '-', alert = '-' } = rowOf(kind);
+  return [
+    code(kind),
+    status === 'needed' ? 'problem if needed' : status,
+    switchover === 'target' ? 'overridable for the target' : switchover,
+    typeof alert === 'object' ? `none: ${alert.none}` : alert,
+    means,
+    risk,
+    see.length === 0 ? cure : `${cure} See ${see.map(link).join(' and ')}.`,
+  ];
+}
+
+function link(target: string): string {
+  const name = target.replace(/^.*#|\.md$/, '').replaceAll('-', ' ');
+  return `[${name}](${posix.relative('/reference', `/${target}`)})`;
 }

@@ -1,3 +1,5 @@
+import { actionsOf } from '../../src/cli/actions.js';
+import { explanations } from '../../src/cli/explain/catalogue.js';
 import { argumentOptions, commandList, namesOf, topics, type Topic } from '../../src/cli/commands.js';
 import { declaration, flagNames, type OptionName } from '../../src/config/options.js';
 
@@ -20,11 +22,16 @@ function flagsOf(topic: Topic): readonly OptionName[] {
   return flagNames.filter((name) => declaration(name).commands.some((command) => command === topic));
 }
 
-function wordsOf(topic: Topic): string {
+/** The fixed words that can follow the command. */
+function choicesOf(topic: Topic): readonly string[] {
+  if (topic === 'explain') return [...explanations.keys()];
   const argument = argumentOptions[topic];
   const value = argument === undefined ? undefined : valueOf(argument);
-  const words = value?.kind === 'words' ? [value.words] : [];
-  return [...words, ...flagsOf(topic).map((name) => `--${name}`), '--help'].join(' ');
+  return value?.kind === 'words' ? [value.words] : [...actionsOf(topic).keys()];
+}
+
+function wordsOf(topic: Topic): string {
+  return [...choicesOf(topic), ...flagsOf(topic).map((name) => `--${name}`), '--help'].join(' ');
 }
 
 export function bashCompletion(): string {
@@ -69,13 +76,15 @@ export function zshCompletion(): string {
     const options = flagsOf(topic).map(
       (name) => `      ${quoted(`--${name}[${escaped(summaryOf(name))}]${zshValue(name)}`)}`,
     );
-    const more = argument === undefined ? [] : [`      ${quoted(`1${zshValue(argument)}`)}`];
+    const choices = choicesOf(topic).join(' ');
+    const first = argument === undefined ? choices && `:WORD:(${choices})` : zshValue(argument);
+    const more = first === '' ? [] : [`      ${quoted(`1${first}`)}`];
     return `  ${namesOf(topic).join('|')}) _arguments \\\n${[...more, ...options, "      '--help[show the help of this command]'"].join(' \\\n')} ;;`;
   });
   return `#compdef pgcm
 # Completes the command line of pgcm in zsh.
 local curcontext="$curcontext" state line
-_arguments -C '--help[show all commands]' '--version[print the version]' '1: :->command' '*:: :->arguments'
+_arguments -C '--help[show the daily commands]' '--version[print the version]' '1: :->command' '*:: :->arguments'
 case $state in
 command)
   local -a commands=(
@@ -112,11 +121,10 @@ export function fishCompletion(): string {
     return `complete -c pgcm -n '__fish_seen_subcommand_from ${users}' -l ${name}${choices} -d ${quoted(summaryOf(name))}`;
   });
   const words = topics.flatMap((topic) => {
-    const argument = argumentOptions[topic];
-    const value = argument === undefined ? undefined : valueOf(argument);
-    return value?.kind === 'words'
+    const choices = choicesOf(topic).join(' ');
+    return choices !== ''
       ? [
-          `complete -c pgcm -n '__fish_seen_subcommand_from ${namesOf(topic).join(' ')}' -a ${quoted(value.words)}`,
+          `complete -c pgcm -n '__fish_seen_subcommand_from ${namesOf(topic).join(' ')}' -a ${quoted(choices)}`,
         ]
       : [];
   });

@@ -1,3 +1,4 @@
+import { actionsOf } from '../../src/cli/actions.js';
 import { aliasTexts, argumentOptions, commandTexts, type Topic } from '../../src/cli/commands.js';
 import { commandGroups, usages } from '../../src/cli/usage.js';
 import { defaultText, usersText } from '../../src/config/describe.js';
@@ -40,8 +41,13 @@ function commandSection(topic: Topic): readonly string[] {
   const label = argument === undefined ? '' : ` ${declaration(argument).kind.label}`;
   return [
     `.SS pgcm ${roff(topic + label)}`,
-    roff(`${summary}.`.replace(/^./, (letter) => letter.toUpperCase())),
+    roff(sentence(summary)),
     ...[...aliasTexts(topic), ...about].flatMap((paragraph) => ['.PP', roff(paragraph)]),
+    ...[...actionsOf(topic)].flatMap(([action, text]) => [
+      '.TP',
+      roff(`\`${[topic, action, text.argument].filter(Boolean).join(' ')}\``),
+      roff([sentence(text.summary), text.about].filter(Boolean).join(' ')),
+    ]),
     '.PP',
     '.EX',
     ...usages[topic].examples.map(roff),
@@ -51,6 +57,8 @@ function commandSection(topic: Topic): readonly string[] {
     ...statuses.flatMap(([status, meaning]) => ['.IP "' + status + '" 15', roff(meaning)]),
   ];
 }
+
+const sentence = (summary: string): string => `${summary}.`.replace(/^./, (letter) => letter.toUpperCase());
 
 function optionParagraph(name: OptionName): readonly string[] {
   const { kind, explain, onlyInFile } = declaration(name);

@@ -23,7 +23,7 @@ const managers = [
 const names = /(pacemaker|patroni)-[a-z-]+|'(clients\.)?pacemaker\.[a-z_]+'/g;
 
 /** These files may name any cluster manager, because they register the managers or declare their options. */
-const allowed = ['src/managers/registry.ts', 'src/config/options/'];
+const allowed = ['src/managers/registry.ts', 'src/managers/explained.ts', 'src/config/options/'];
 
 const wanted = process.argv.length > 2 ? process.argv.slice(2) : ['src/'];
 const files = filesBelow(inRepository('src'))

@@ -5,7 +5,7 @@ import { daemon, interrupted, usual, type CommandText } from './command-text.js'
 import { recoveryTexts } from './recovery/help.js';
 import { operationStatuses, operationTexts } from './operations/help.js';
 
-export type Topic = CommandName | 'show-config' | 'version';
+export type Topic = CommandName | 'explain' | 'show-config' | 'version';
 
 /** The help texts of all commands. */
 export const commandTexts: Readonly<Record<Topic, CommandText>> = {
@@ -25,7 +25,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'add this host to a cluster',
     about: [
       'HOST is a database host that is already in the cluster. Run `pgcm token` on HOST to get the full `pgcm join` ' +
-        'command. The new host copies the data of the primary and becomes a standby. Clients do not notice this. Needs root.',
+        'command. The new host becomes a standby. It takes its data from the newest backup. If there is none, or if that ' +
+        'fails, it copies the primary. Clients do not notice this. Needs root.',
       'With --app, this host gets only PgBouncer, which always connects to the primary.',
     ],
     statuses: usual,
@@ -85,14 +86,16 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     about: [
       'Stops PostgreSQL, PgBouncer and etcd on this host, and removes the host from the cluster. The database stays on the ' +
         "disk. The primary can leave only as the last database host. It then gives the database back to Debian's service. Needs root.",
+      'After an application host has left, revoke its certificate: run `pgcm remove NODE` on a database host.',
     ],
     statuses: usual,
   },
   remove: {
-    summary: 'remove a lost host from the cluster',
+    summary: 'remove a lost host, or an application host that has left',
     about: [
-      'Removes a host that will not come back. Run this command on another database host, as root. To remove a working host, run ' +
-        '`pgcm leave` on it instead. A removed application host loses its permissions ' +
+      'Removes a host that will not come back. Run this command on another database host, as root. To remove a working database host ' +
+        'or witness, run `pgcm leave` on it instead.',
+      'For a working application host, run `pgcm leave` on it, and then this command. Only then does it lose its permissions ' +
         'in etcd. But if pgcm did not set up your etcd, you must revoke these permissions yourself. ' +
         'The passwords that the host had stay valid: see "What pgcm remove revokes" in docs/security.md.',
     ],
@@ -102,19 +105,13 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'renew the certificate of this host if necessary',
     about: [
       'systemd runs this command every 5 minutes. The command also updates the list of etcd endpoints in the pgcm configuration file, and applies a change of the virtual address.',
+      'To replace the certificate now, for example after the host has got another address, run `pgcm renew --force` as root.',
     ],
     statuses: usual,
   },
   certificates: {
     summary: 'list certificates, add names, use your own, or replace the CA',
-    about: [
-      '`pgcm certificates` lists when the certificates of each host expire.',
-      "`pgcm certificates clients` makes this host's endpoints show your company's certificate. Without flags, it loads renewed files now. Needs root.",
-      '`pgcm certificates names NAME...` puts further DNS names or addresses into the certificates of all database hosts, ' +
-        'such as the name of the service. The list replaces the previous one.',
-      '`pgcm certificates replace-ca` replaces the certificate authority on all hosts while clients work. It waits for ' +
-        'a host that is off. If you end the command, the replacement goes on. Run the last two commands as root on a database host.',
-    ],
+    about: ['Without an action, the command lists the certificates.'],
     statuses: [...usual, interrupted],
   },
   upkeep: {
@@ -318,6 +315,14 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       interrupted,
     ],
   },
+  explain: {
+    summary: 'say what a finding means, what it risks, and what to do',
+    about: [
+      'FINDING is a name from the line "Help" of `pgcm status`, or the name of an alert. Without one, the command lists all ' +
+        'findings. It needs no cluster, no configuration and no root.',
+    ],
+    statuses: [usual[0], ['2', 'no such finding, or wrong options']],
+  },
   history: {
     summary: 'show the last switchovers, failovers and operations',
     about: [
@@ -362,7 +367,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     about: [
       'Reads flags, environment variables and the configuration file, as the other commands do. Prints the result as a TOML ' +
         'file that you can pass to --config-file. The output describes each option, and leaves out passwords. `pgcm config show` does the same.',
-      'This command accepts the options of all commands. `pgcm COMMAND --help` describes the options of one command.',
+      'This command accepts the options of all commands. `pgcm COMMAND --help` describes the options of one command. For the settings of PostgreSQL, run `pgcm config list`.',
     ],
     statuses: usual,
   },
@@ -389,6 +394,7 @@ export const argumentOptions: Readonly<Partial<Record<Topic, OptionName>>> = {
 
 /** The commands that read further arguments themselves, and how the help shows these. */
 export const argumentTexts: Readonly<Partial<Record<Topic, string>>> = {
+  explain: '[FINDING...]',
   config: 'ACTION [ARGUMENT...]',
   member: '[list | set MEMBER NAME=VALUE...]',
   restart: '[MEMBER...]',

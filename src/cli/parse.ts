@@ -3,11 +3,18 @@ import { declaration, flagNames, isOptionName, type OptionName } from '../config
 import type { Flags } from '../config/sources.js';
 import { didYouMean, suggest } from '../config/suggest.js';
 import { quote } from '../domain/address.js';
+import { equivalents } from '../managers/registry.js';
+import { actionsOf } from './actions.js';
 import { argumentOptions, argumentTexts, commandList, topicNamed, type Topic } from './commands.js';
 
 /** A parsed command line. The values of the options are not checked yet. */
 export type Invocation =
-  | { readonly kind: 'help'; readonly topic: Topic | undefined }
+  | {
+      readonly kind: 'help';
+      readonly topic: Topic | undefined;
+      readonly action?: string;
+      readonly all?: true;
+    }
   | { readonly kind: 'version' }
   | {
       readonly kind: 'command';
@@ -39,7 +46,7 @@ export function parseCommandLine(args: readonly string[]): Invocation {
   const { positionals, secrets, flags, switches, problems } = readWords(args);
   const [first, ...rest] = positionals;
   if (first === 'help' || switches.has('help')) {
-    return helpFor(first === 'help' ? rest : positionals, secrets);
+    return helpFor(first === 'help' ? rest : positionals, secrets, flags.get('all')?.at(-1) === 'true');
   }
   if (switches.has('version')) return { kind: 'version' };
   if (first === undefined) {
@@ -74,12 +81,18 @@ function adviceFor(topic: string | undefined, flags: ReadonlyMap<string, unknown
 
 const NOT_SHOWN = '(not shown, because it may be part of a password)';
 
-function helpFor(words: readonly string[], secrets: Words['secrets']): Invocation {
+function helpFor(words: readonly string[], secrets: Words['secrets'], all: boolean): Invocation {
   const [first, ...rest] = words;
-  if (first === undefined) return { kind: 'help', topic: undefined };
-  const { topic, problem } = commandOf(first, rest, secrets);
-  if (problem === undefined) return { kind: 'help', topic };
-  return { kind: 'command', topic: undefined, flags: new Map(), problems: [problem] };
+  const help = { kind: 'help', ...(all && { all }) } as const;
+  if (first === undefined) return { ...help, topic: undefined };
+  const {
+    topic,
+    problem,
+    extra: [action = ''],
+  } = commandOf(first, rest, secrets);
+  if (problem !== undefined)
+    return { kind: 'command', topic: undefined, flags: new Map(), problems: [problem] };
+  return { ...help, topic, ...(topic !== undefined && actionsOf(topic).has(action) && { action }) };
 }
 
 interface Found {
@@ -96,7 +109,11 @@ function commandOf(first: string, rest: readonly string[], secrets: Words['secre
   if (secrets.has(first)) {
     return { topic: undefined, extra: [], problem: `unknown command ${NOT_SHOWN}${list}` };
   }
-  const hint = didYouMean(suggest(first, commandWords)) || list;
+  const instead = equivalents.commands.get(first);
+  const hint =
+    instead === undefined
+      ? didYouMean(suggest(first, commandWords)) || list
+      : `. In a native cluster, the equivalent of ${equivalents.tool} ${first} is: ${instead}`;
   return { topic: undefined, extra: [], problem: `${quote(first)}: no such command${hint}` };
 }
 

@@ -91,7 +91,7 @@ export async function run(
     const invocation = parseCommandLine(args);
     switch (invocation.kind) {
       case 'help':
-        streams.stdout.write(help(invocation.topic));
+        streams.stdout.write(help(invocation.topic, invocation));
         return 0;
       case 'version':
         streams.stdout.write(`${await version(signal)}\n`);
@@ -116,6 +116,14 @@ async function runCommand(
   if (topic === undefined && problems.length === 0) {
     streams.stderr.write(help(undefined));
     return 2;
+  }
+  if (topic === 'explain') {
+    // It reads no configuration, so it also works if that is broken or unreadable.
+    const unused = [...flags.keys()].filter((name) => name !== 'config-file');
+    const mistakes = [...problems, ...unused.map((name) => `--${name}: pgcm explain has no such option`)];
+    if (mistakes.length > 0) throw new UsageError(mistakes);
+    (await import('./explain/explain.js')).explain(words, streams.stdout);
+    return 0;
   }
   const command = commandNames.find((name) => name === topic);
   const request = { command, flags, env, problems, signal };

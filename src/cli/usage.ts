@@ -2,13 +2,36 @@ import { clusterConfigHelp } from '../managers/registry.js';
 import type { OptionName } from '../config/options.js';
 import type { Topic } from './commands.js';
 
-/** The commands by task, in the order of `pgcm --help`. */
-export const commandGroups: readonly { readonly task: string; readonly topics: readonly Topic[] }[] = [
+export interface CommandGroup {
+  readonly task: string;
+  readonly topics: readonly Topic[];
+}
+
+/** The commands of `pgcm --help`. */
+export const dailyGroups: readonly CommandGroup[] = [
+  { task: 'Create a cluster, and add hosts', topics: ['init', 'token', 'join'] },
+  { task: 'Look at the cluster', topics: ['status', 'explain', 'history', 'operations', 'show-uri'] },
+  { task: 'Operate it', topics: ['failover', 'config', 'restart', 'maintenance'] },
+  { task: 'Back it up and repair it', topics: ['backup', 'restore', 'rebuild', 'recover'] },
+];
+
+/** All commands by task, in the order of `pgcm help --all`. */
+export const commandGroups: readonly CommandGroup[] = [
   { task: 'Create a cluster, and add hosts', topics: ['init', 'token', 'join'] },
   { task: 'Run the daemons', topics: ['supervise', 'proxy'] },
   {
     task: 'Look at the cluster',
-    topics: ['status', 'history', 'operations', 'notify', 'report', 'show-uri', 'show-config', 'version'],
+    topics: [
+      'status',
+      'explain',
+      'history',
+      'operations',
+      'notify',
+      'report',
+      'show-uri',
+      'show-config',
+      'version',
+    ],
   },
   {
     task: 'Operate it',
@@ -18,14 +41,13 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
   { task: 'Recover from lost hosts', topics: ['recover', 'salvage', 'rejoin', 'repair-etcd'] },
   {
     task: 'Update and remove hosts',
-    topics: ['listen', 'update-setup', 'certificates', 'leave', 'remove'],
+    topics: ['listen', 'update-setup', 'certificates', 'renew', 'leave', 'remove'],
   },
   { task: 'Come from another server or cluster manager', topics: ['import', 'move-in', 'move-back'] },
   { task: 'Set up a cluster by hand', topics: ['create', 'cluster-config'] },
   {
     task: 'Internal, run by systemd or by pgcm',
     topics: [
-      'renew',
       'upkeep',
       'join-service',
       'hand-over',
@@ -47,6 +69,10 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   status: {
     examples: ['pgcm status', 'pgcm status --watch', 'pgcm status --all'],
     options: ['verbose', 'watch', 'all', 'json'],
+  },
+  explain: {
+    examples: ['pgcm explain disk-full', 'pgcm explain PgcmNoPrimary', 'pgcm explain'],
+    options: [],
   },
   report: { examples: ['pgcm report', 'pgcm report /tmp/report.tar.gz'], options: [] },
   history: { examples: ['pgcm history'], options: ['json'] },

@@ -12,6 +12,7 @@ import { toolsInstead as patroniTools } from './patroni/tools-instead.js';
 import type { Director } from '../member/director.js';
 
 export { clusterConfigHelp } from './pacemaker/help.js';
+export { equivalents } from './patroni/equivalents.js';
 
 /** To add a cluster manager, create a folder for its adapter beside this file. Then add one line to this list. */
 const managers = {

@@ -38,6 +38,8 @@ export interface PageView {
   /** Undefined unless pgcm makes backups. */
   readonly backups: BackupPicture | undefined;
   readonly findings: Readonly<Record<'wrong' | 'unknown' | 'notes', Some<string>>>;
+  /** The names of these findings, for `pgcm explain`. */
+  readonly findingKinds: readonly string[];
   /** The newest comes first. */
   readonly events: readonly EventView[];
 }

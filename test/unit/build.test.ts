@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { after, it } from 'node:test';
 import { promisify } from 'node:util';
+import { explanations } from '../../src/cli/explain/catalogue.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 
 const run = promisify(execFile);
@@ -42,6 +43,16 @@ it('a command loads few files, and no library that it does not need', () => {
     assert.deepEqual(files.flatMap((name) => /^libraries\/(.*)\.js/.exec(name)?.[1] ?? []).sort(), libraries);
     assert.ok(files.length <= most, files.join(' '));
   }
+});
+
+it('only pgcm explain loads the explanations of the findings', () => {
+  const text = explanations.get('disk-full')?.risk ?? assert.fail();
+  const hasTexts = (file: string): boolean =>
+    [...loadedWith(file)].some((name) =>
+      readFileSync(packageFile('dist', 'pgcm', name), 'utf8').includes(text),
+    );
+  const files = ['main.js', 'status.js', 'failover.js', 'supervise.js', 'proxy.js', 'explain.js'];
+  assert.deepEqual(files.filter(hasTexts), ['explain.js']);
 });
 
 /** Bundles a tiny program in a new folder that is no git checkout. @returns the id of the build */

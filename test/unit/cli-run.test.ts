@@ -1,6 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { parse } from 'smol-toml';
+import { readFileSync } from 'node:fs';
+import { alertKinds } from '../../src/cli/explain/catalogue.js';
+import { findingKinds } from '../../src/domain/checks/finding-kinds.js';
+import { equivalents } from '../../src/managers/registry.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import { commandTexts, topics } from '../../src/cli/commands.js';
 import type { CommandContext } from '../../src/cli/context.js';
 import { run, type Commands } from '../../src/cli/run.js';
@@ -52,12 +57,12 @@ async function pgcm(args: readonly string[], given: Given = {}): Promise<Ran> {
 }
 
 describe('help', () => {
-  it('names every command, on stdout', async () => {
-    const { status, stdout, stderr } = await pgcm(['--help']);
+  it('with --all names every command, on stdout', async () => {
+    const { status, stdout, stderr } = await pgcm(['--help', '--all']);
     assert.deepEqual([status, stderr], [0, '']);
     for (const topic of topics) assert.match(stdout, new RegExp(`^  ${topic} +\\S`, 'm'));
     assert.match(stdout, /^ {2}switchover +another name for failover$/m);
-    assert.equal((await pgcm(['help'])).stdout, stdout);
+    assert.equal((await pgcm(['help', '--all'])).stdout, stdout);
   });
 
   it('is printed on stderr with status 2 if no command is given', async () => {
@@ -67,8 +72,8 @@ describe('help', () => {
   });
 
   for (const topic of topics) {
-    it(`pgcm ${topic} --help shows its options with their defaults, and its exit statuses`, async () => {
-      const { stdout } = await pgcm([topic, '--help']);
+    it(`pgcm help ${topic} --all shows its options with their defaults, and its exit statuses`, async () => {
+      const { stdout } = await pgcm(['help', topic, '--all']);
       const own = flagNames.filter((name) =>
         (declaration(name).commands as readonly string[]).includes(topic),
       );
@@ -95,6 +100,71 @@ describe('help', () => {
   it('says that the option promote-timeout defaults to the value of pause-expiry', async () => {
     const { stdout } = await pgcm(['failover', '--help']);
     assert.match(stdout, /--promote-timeout DURATION {2}\(default: the value of pause-expiry\)/);
+  });
+});
+
+describe('explain', () => {
+  const env = { PGCM_CONFIG_FILE: '/no/such/config.toml' };
+
+  it('gives meaning, risk and cure of every finding, although the configuration is missing', async () => {
+    const { stdout: listed } = await pgcm(['explain'], { env });
+    for (const kind of Object.keys(findingKinds)) {
+      const { status, stdout, stderr } = await pgcm(['explain', kind], { env });
+      assert.deepEqual([status, stderr], [0, '']);
+      assert.match(stdout, new RegExp(`^${kind}\\n {2}Means +\\S[^]*\\n {2}Risk +\\S[^]*\\n {2}Do +\\S`));
+      assert.equal(stdout.match(/^.{81,}$/gm), null);
+      assert.ok(listed.split(/\s+/).includes(kind), kind);
+    }
+  });
+
+  it('refuses an option that it would ignore', async () => {
+    const { status, stdout } = await pgcm(['explain', 'slot', '--json']);
+    assert.deepEqual([status, stdout], [2, '']);
+  });
+
+  it('says how a cluster manager differs', async () => {
+    assert.match((await pgcm(['explain', 'maintenance'])).stdout, /With Patroni: .*`patronictl resume`/);
+  });
+
+  it('takes the name of an alert', async () => {
+    assert.match(
+      (await pgcm(['explain', 'PgcmCommitsBlocked'])).stdout,
+      /^commits-wait\n[^]*\n\nread-only\n/,
+    );
+    const rules = readFileSync(packageFile('monitoring', 'alerts.yml'), 'utf8');
+    for (const alert of Object.keys(alertKinds)) assert.ok(rules.includes(`alert: ${alert}\n`), alert);
+    assert.match((await pgcm(['explain', 'PgcmFinding'])).stderr, /Run pgcm status/);
+  });
+
+  it('names the nearest findings for an unknown one, and still explains the others', async () => {
+    const { status, stdout, stderr } = await pgcm([
+      'explain',
+      'disk-ful',
+      'NO_QUORUM',
+      'archive',
+      'constructor',
+    ]);
+    assert.equal(status, 2);
+    assert.match(stdout, /^no-quorum\n/);
+    assert.match(stderr, /"disk-ful": no such finding, did you mean disk-full\b/);
+    assert.match(stderr, /"archive": .* archive-slow or archive-failing\?/);
+    assert.match(stderr, /"constructor": no such finding\. To list all/);
+  });
+});
+
+describe('a command of patronictl that pgcm lacks', () => {
+  it('runs nothing, and names a command that pgcm has', async () => {
+    for (const [word, instead] of equivalents.commands) {
+      const { status, stderr, started } = await pgcm([word, 'shop', '--force']);
+      assert.deepEqual([status, started], [2, []]);
+      assert.ok(stderr.includes(`patronictl ${word} is: ${instead}\n`), stderr);
+      for (const [, name] of instead.matchAll(/pgcm ([a-z-]+)/g))
+        assert.ok(
+          topics.some((one) => one === name),
+          name,
+        );
+    }
+    assert.match((await pgcm(['reinit', '--help'])).stderr, /pgcm rebuild MEMBER/);
   });
 });
 

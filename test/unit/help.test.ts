@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { manual } from '../../scripts/package/manual.js';
+import { actionsOf } from '../../src/cli/actions.js';
+import { parseCommandLine } from '../../src/cli/parse.js';
 import { topics } from '../../src/cli/commands.js';
 import { help } from '../../src/cli/help.js';
 import { commandGroups, usages } from '../../src/cli/usage.js';
@@ -12,17 +14,49 @@ describe('pgcm --help', () => {
     assert.match(help(undefined), /\n\nOperate it:\n {2}failover .*\n {2}switchover /);
   });
 
+  it('shows only the daily commands, and says how to see the rest', () => {
+    assert.ok((help(undefined).match(/^ {2}\S/gm) ?? []).length <= 17);
+    assert.match(help(undefined), /pgcm help --all/);
+  });
+
   it('begins with the command that a new user needs first', () => {
     assert.equal(/^ {2}(\S+)/m.exec(help(undefined))?.[1], 'init');
   });
 
   it('gives the daemons their own group', () => {
-    assert.match(help(undefined), /daemons:\n {2}supervise .*\n {2}proxy .*\n\n/);
+    assert.match(help(undefined, { all: true }), /daemons:\n {2}supervise .*\n {2}proxy .*\n\n/);
   });
 
   it('fits the width of a terminal', () => {
-    assert.deepEqual(help(undefined).match(/^.{81,}$/gm), null);
+    for (const all of [false, true]) assert.deepEqual(help(undefined, { all }).match(/^.{81,}$/gm), null);
   });
+});
+
+describe('the help of an action', () => {
+  const shown = (line: string): string => {
+    const invocation = parseCommandLine(line.split(' '));
+    return invocation.kind === 'help' ? help(invocation.topic, invocation) : assert.fail(line);
+  };
+  const flagsIn = (text: string): readonly string[] =>
+    text.match(/(?<=^ {2}--)[a-z\d-]+(?=.*\(default: )/gm) ?? [];
+
+  it('has only its own options, and one line for those of etcd', () => {
+    const text = shown('backup list --help');
+    assert.match(text, /^Usage: pgcm backup list /);
+    assert.deepEqual(flagsIn(text), ['json', 'config-file', 'log-format', 'cluster', 'cluster-manager']);
+    assert.match(text, /etcd and TLS, run: pgcm help backup --all$/m);
+    assert.match(shown('help backup list --all'), /^ {2}--etcd-tls-ca /m);
+    assert.match(shown('config set work_mem=1MB --help'), /^Usage: pgcm config set /);
+    assert.equal(shown('backup constructor --help'), help('backup'));
+  });
+
+  for (const topic of topics.filter((one) => actionsOf(one).size > 0)) {
+    it(`${topic}: the actions together show exactly the options of the command`, () => {
+      const texts = [...actionsOf(topic).keys()].map((action) => shown(`help ${topic} ${action} --all`));
+      assert.deepEqual(new Set(texts.flatMap(flagsIn)), new Set(flagsIn(help(topic, { all: true }))));
+      assert.equal(texts.join('').match(/^(?! {2}--).{81,}$/gm), null);
+    });
+  }
 });
 
 describe('the help of a command', () => {

@@ -15,8 +15,7 @@ export const operationTexts = {
   config: {
     summary: "change PostgreSQL's settings and pg_hba rules on all members",
     about: [
-      'ACTION is one of: list; set NAME=VALUE...; unset NAME...; edit [FILE]; tune; history; rollback [REVISION]. ' +
-        "NAME is a setting of PostgreSQL, sync-mode, sync-standbys or silence-timeout. `set hba='RULE'` adds a rule to pg_hba.conf, and " +
+      "NAME is a setting of PostgreSQL, sync-mode, sync-standbys or silence-timeout. `set hba='RULE'` adds a rule to pg_hba.conf, and " +
         "`unset hba='RULE'` removes it. `pgcm config show` is another name for `pgcm show-config`.",
       '`tune` proposes settings that suit the memory, processors and disks of the members, and asks before it applies them.',
       'PostgreSQL validates a change on every member, and the standbys try it before the primary. No connection is closed.',
@@ -64,10 +63,8 @@ export const operationTexts = {
   backup: {
     summary: 'set up, make, list and verify backups',
     about: [
-      'ACTION is one of: setup [LOCATION]; now; list; verify; wait; kit; off. pgBackRest makes the backups.',
+      'pgBackRest makes the backups.',
       'LOCATION is a shared folder, s3://BUCKET/PATH, gs://BUCKET/PATH or azure://ACCOUNT/CONTAINER/PATH.',
-      '`setup` tests the repository from every member, and then starts the schedule. `verify` restores into a scratch ' +
-        'folder, and checks the data. `wait` waits for the backup and the verification that are due. `kit` prints all that you need if every host is lost, including secrets.',
       NATIVE,
     ],
     statuses: operationStatuses,
@@ -93,10 +90,7 @@ export const operationTexts = {
   import: {
     summary: 'bring in the databases of another PostgreSQL server',
     about: [
-      '`check URI` names every obstacle. `copy URI` brings roles, schemas and rows, and sends clients on to the source. ' +
-        '`switch` moves them to the cluster in a pause, and `back` returns. `finish` cleans up. After pgcm cancel import, ' +
-        '`detach` stops sending clients to the source.',
-      'Repeat `copy` after a migration. To import a database under another name, write NAME=NEW_NAME.',
+      'Run check, copy, switch and finish, in this order. See docs/import.md.',
       'Requires cluster-manager = "native".',
     ],
     statuses: operationStatuses,

@@ -15,8 +15,9 @@ const TO = {
 
 const FORCE = byCommand({
   failover:
-    'Proceeds even if the checks find problems that could make clients wait or get errors. This option never ' +
-    'overrides a problem that could cause data loss or split brain.',
+    'Proceeds even if the checks find problems that could make clients wait or get errors. It never overrides a ' +
+    'finding that could cause split brain, or lose a synchronous commit. But if pgcm cannot log in to the primary, and ' +
+    'its shutdown outlasts handover-timeout, commits with synchronous_commit = off can be lost.',
   restart: 'Proceeds although a member is down or fails a check, or no standby can take over.',
   recover: 'Proceeds although most hosts of etcd are up. Use it if their etcd has lost its data.',
   cancel: "Ends a host's turn to reboot, so that a second host can go down.",

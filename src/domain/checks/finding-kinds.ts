@@ -27,7 +27,7 @@ const [HOST, PRIMARY, ETCD] = ['member-down', 'no-primary', 'no-quorum'];
 /** The first sign of a lost host, while its leases have not run out. */
 const JUST_LOST = 'etcd-member-down';
 
-/** docs/reference/findings.md says what each kind means. */
+/** Each kind needs its explanation in src/cli/explain/, or in the folder of its cluster manager. */
 // prettier-ignore
 export const findingKinds = {
   // The cluster manager

@@ -22,17 +22,27 @@ export function Findings({ view }: { readonly view: PageView }): VNode | null {
       </details>
     );
   }
-  return <Section title="What is wrong">{lists}</Section>;
+  return (
+    <Section title="What is wrong">
+      {lists}
+      <Explain view={view} />
+    </Section>
+  );
 }
 
 export function Notes({ view }: { readonly view: PageView }): VNode | null {
-  const { notes } = view.findings;
+  const { wrong, unknown, notes } = view.findings;
   if (notes.total === 0) return null;
   return (
     <Section title="Notes">
       <List findings={notes} />
+      {wrong.total + unknown.total === 0 && <Explain view={view} />}
     </Section>
   );
+}
+
+function Explain({ view }: { readonly view: PageView }): VNode {
+  return <p class="quiet">For the risks and what to do, run: pgcm explain {view.findingKinds.join(' ')}</p>;
 }
 
 function List({

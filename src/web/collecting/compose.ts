@@ -44,6 +44,7 @@ export function composeView(
       .map(operationView),
     backups: status.backups,
     findings: { wrong: some(status.wrong), unknown: some(status.unknown), notes: some(status.notes) },
+    findingKinds: [...new Set(status.findings.map(({ kind }) => kind))],
     events: eventsView(reports, entries),
   };
   return { ...parts, verdict: verdictOf(parts, status) };

@@ -1,0 +1,171 @@
+import type { ExplainedGroup } from '../../domain/checks/explanation.js';
+
+export const proxiesGroup = {
+  title: 'PgBouncer and its proxies',
+  kinds: {
+    'session-pooling': {
+      means: 'Some clients use session pooling.',
+      risk: 'A pause would wait until they disconnect.',
+      cure: 'Use transaction pooling, and the session endpoint for such clients.',
+      see: ['connect.md'],
+    },
+    'query-wait-timeout': {
+      means: "PgBouncer's `query_wait_timeout` is too short.",
+      risk: 'It could disconnect waiting clients before the pause ends.',
+      cure: 'Raise `query_wait_timeout`, or lower `pause-expiry`.',
+    },
+    'stale-proxy': {
+      means: 'The proxy reports a problem, or its PgBouncer does not point to the current primary.',
+      risk: 'Its clients may fail, or still use the old primary.',
+      cure: '`journalctl -u pgcm-proxy` on its host shows why. Remove the cause: the proxy keeps trying.',
+      see: ['troubleshooting.md#a-proxy-does-not-follow-the-primary'],
+    },
+    'endpoint-broken': {
+      means:
+        'The PgBouncer of the session or the read-only endpoint is down, or does not take its configuration.',
+      risk: 'Clients of that endpoint fail on that host.',
+      cure: 'Run `systemctl status pgcm-pgbouncer@session` or `pgcm-pgbouncer@read-only` there.',
+    },
+    'absent-address': {
+      means: 'A host lacks an address of its `--listen`.',
+      risk: 'Clients cannot connect to that address.',
+      cure: "Unless it appears later, run `pgcm listen ADDRESS` there. That restarts the host's PgBouncers.",
+    },
+    'no-health-checks': {
+      means: 'Only some database hosts have `--listen`.',
+      risk: 'A load balancer finds no health checks on the others.',
+      cure: "Run `pgcm listen ADDRESS` on those. That restarts the host's PgBouncers.",
+    },
+    'public-endpoint': {
+      means: 'PgBouncer listens on a public address.',
+      risk: 'Anybody may try to log in.',
+      cure: 'Use a firewall, or choose its addresses.',
+      see: ['containers.md#choose-the-addresses'],
+    },
+    'app-host-off': {
+      means: 'An application host was shut down cleanly.',
+      risk: 'None.',
+      cure: 'If it is gone for good, run `pgcm remove NODE`.',
+      see: ['containers.md#an-application-host-that-is-off'],
+    },
+    'endpoint-full': {
+      means: 'The session endpoint has reached its limit.',
+      risk: 'It refuses further clients.',
+      cure: 'Close sessions that nobody needs, or raise the limit.',
+      see: ['connect.md#choose-an-endpoint'],
+    },
+    'connections-used': {
+      means: '90% of `max_connections` are in use. It is a problem if the primary refuses clients.',
+      risk: 'New connections fail.',
+      cure: 'Look in `pg_stat_activity` who has them. Then lower the limits of the hosts, or raise `max_connections`.',
+      see: ['troubleshooting.md#no-connection-is-free'],
+    },
+    'pools-too-large': {
+      means: 'The hosts and their pools could need more than `max_connections`.',
+      risk: 'Under load, the primary can refuse connections.',
+      cure: 'Lower the limits of the hosts, or raise `max_connections`.',
+      see: ['connect.md#connections-to-postgresql'],
+    },
+    'login-closed': {
+      means: 'A pool still has connections for a login that was closed, such as that of a dropped role.',
+      risk: 'Its clients work only until these connections end, at the latest in a switchover.',
+      cure: 'If they are still needed, allow the login again.',
+      see: ['connect.md#roles-that-come-and-go'],
+    },
+    'wait-limit': {
+      means: 'A timeout of PgBouncer is shorter than a pause or a hold.',
+      risk: 'Waiting clients can get errors.',
+      cure: 'Raise the timeout that the finding names.',
+      see: ['connect.md#timeouts-that-count-the-wait'],
+    },
+    'reserved-name': {
+      means: 'A role or a database has a name that PgBouncer reserves.',
+      risk: 'Clients cannot use it through PgBouncer.',
+      cure: 'Follow the advice in the finding, which depends on the name.',
+      see: ['connect.md#reserved-names'],
+    },
+    sessions: {
+      means: 'The session endpoints have clients.',
+      risk: 'The switchover closes their sessions.',
+      cure: 'Make sure that these clients reconnect.',
+      see: ['operations.md#sessions'],
+    },
+    'not-prepared': {
+      means: 'A part of the work before the pause has failed.',
+      risk: 'That costs only time.',
+      cure: 'Nothing.',
+      see: ['concepts.md#before-the-pause'],
+    },
+    'session-aborted': {
+      means: 'The transaction of a session did not end in time.',
+      risk: 'The move has aborted it.',
+      cure: 'Repeat that transaction.',
+      see: ['operations.md#sessions'],
+    },
+    'no-packet-rule': {
+      means: '`delay-packets` is on, but the proxy cannot set its rule.',
+      risk: 'A statement is more likely to fail right after a pause.',
+      cure: 'Install nftables, and give `pgcm-proxy` the capability `CAP_NET_ADMIN`. The proxy checks again every 10 s.',
+      see: ['connect.md#right-after-a-pause'],
+    },
+    'prepared-statements': {
+      means: 'This PgBouncer cannot pool prepared statements.',
+      risk: 'Drivers that prepare statements can get errors.',
+      cure: 'Upgrade PgBouncer, or turn them off in the driver.',
+      see: ['connect.md'],
+    },
+    'needs-session': {
+      means:
+        'A pooled client dumps or restores a database, has left an advisory lock, or has just run LISTEN, SET, PREPARE, a cursor with hold or CREATE TEMP TABLE. PostgreSQL shows only the last statement of each connection, so pgcm misses many on a busy pool.',
+      risk: 'That state is lost, or reaches another client.',
+      cure: 'Connect this client to the session endpoint.',
+      see: ['connect.md'],
+    },
+    'bouncer-silent': {
+      means: 'The admin console of this PgBouncer does not answer.',
+      risk: 'Its clients may fail, and cannot be paused.',
+      cure: 'Start this PgBouncer. If it runs, the finding has the error.',
+      see: ['troubleshooting.md#a-proxy-does-not-follow-the-primary'],
+    },
+    'clients-held': {
+      means: 'The proxy cannot reach the primary, so its clients wait.',
+      risk: 'After `hold-timeout`, they get errors. The proxy may be unable to pause them, and with `--force` a switchover does not wait for it.',
+      cure: 'If there is a primary, check the network from that host to it.',
+      see: ['troubleshooting.md#the-primary-is-lost'],
+    },
+    'clients-wait': {
+      means: 'Clients have waited 10 s for a pool.',
+      risk: 'The application hangs, although the primary works.',
+      cure: 'The finding names the oldest blocker, and the statement that ends it. That rolls back its transaction.',
+      see: ['connect.md#when-clients-wait-for-a-pool'],
+    },
+    'unread-proxy': {
+      means: 'pgcm cannot parse the entry that this proxy has written to etcd.',
+      risk: 'Its clients might not be paused.',
+      cure: 'Update the proxy, and restart it.',
+    },
+    'pause-failed': {
+      means: 'The proxy could not pause its clients.',
+      risk: 'They get errors if the primary moves.',
+      cure: 'Run `journalctl -u pgcm-proxy` on its host.',
+    },
+    'leftover-request': {
+      means: 'A `pgcm failover` command died, and left its request for a pause in etcd.',
+      risk: 'Clients wait until the pause expires.',
+      cure: 'Run `pgcm cleanup`.',
+      see: ['troubleshooting.md#a-failover-command-died'],
+    },
+    'leftover-pause': {
+      means: 'A `pgcm failover` command died, and clients are still paused.',
+      risk: 'They wait until the pause expires.',
+      cure: 'Run `pgcm cleanup`.',
+      see: ['troubleshooting.md#a-failover-command-died'],
+    },
+    'vanished-proxy': {
+      means: 'A proxy was registered in etcd earlier, but is missing now.',
+      risk: 'Its PgBouncer does not follow the primary. On a Postgres node, its clients would wait for the whole `pause-expiry`. On other hosts, a switchover goes on.',
+      cure: 'Start `pgcm-proxy` there. If its host is gone for good, run `pgcm cleanup --forget-proxy ID`.',
+      see: ['troubleshooting.md#a-proxy-does-not-follow-the-primary'],
+    },
+  },
+} satisfies ExplainedGroup;

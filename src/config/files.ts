@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { stat } from 'node:fs/promises';
 import { hasCode, PgcmError } from '../domain/errors.js';
-import { readPemFile } from '../util/crypto/pem.js';
+import { readPemFile, warningsOf } from '../util/crypto/pem.js';
 import { readUserText, SMALL_FILE } from '../util/files/user-file.js';
 import { doubtAboutText } from './doubts.js';
 import { declaration, isOptionName, optionNames, type OptionName } from './options.js';
@@ -39,8 +39,7 @@ export async function useFiles(
     const { secretFor, isWholeText, pem } = declaration(name);
     const warn = (text: string): void => void warnings.push(`${name}: ${text}`);
     try {
-      const damage = pem && (await readPemFile(file, pem, signal)).damage;
-      if (damage !== undefined) warn(damage);
+      if (pem !== undefined) warningsOf(await readPemFile(file, pem, signal)).forEach(warn);
       if (pem === 'private key' && (await isWorldReadable(file)))
         warnings.push(worldReadableWarning(name, file));
       if (secretFor !== undefined && isOptionName(secretFor) && winsOver(draft, name, secretFor)) {

@@ -50,7 +50,7 @@ describe('a PEM file as people save it', () => {
     });
   });
 
-  it('names the file and the remedy if it is encrypted, binary or cut off', async () => {
+  it('names the file and the remedy if it is encrypted or cut off', async () => {
     for (const type of ['pkcs8', 'sec1'] as const) {
       const encrypted = createPrivateKey(own.key).export({
         type,
@@ -61,10 +61,6 @@ describe('a PEM file as people save it', () => {
       await assert.rejects(open(own.cert, encrypted), /file\d+: the private key is encrypted.*openssl pkey/);
     }
     await assert.rejects(
-      open(new X509Certificate(own.cert).raw, own.key),
-      /file\d+: does not .*openssl x509 -inform DER/,
-    );
-    await assert.rejects(
       open(own.cert.slice(0, 200), own.key),
       /file\d+: the certificate in line 1 is damaged or cut off/,
     );
@@ -73,6 +69,10 @@ describe('a PEM file as people save it', () => {
       open(own.cert, other.key),
       /file\d+ is not the private key of the certificate in .*file\d+/,
     );
+  });
+
+  it('accepts DER', async () => {
+    assert.equal((await open(new X509Certificate(own.cert).raw, own.key)).cert?.toString(), own.cert);
   });
 
   it('accepts a chain that begins with the CA', async () => {

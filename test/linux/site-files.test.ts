@@ -89,6 +89,7 @@ describe("a company's certificate for clients", () => {
     ])
       assert.equal(await read(text, first.key, whole), whole);
     assert.equal(await read(first.key + whole, whole + first.key), whole);
+    assert.equal(await read(company.openssl('x509 -in first.crt -outform DER'), first.key), first.cert);
   });
 
   it('refuses a renewed file wherever it is cut off', async () => {
@@ -122,7 +123,6 @@ describe("a company's certificate for clients", () => {
       read(whole, company.openssl('pkey -in first.key -aes256 -passout pass:test')),
       /encrypted/,
     );
-    await assert.rejects(read(company.openssl('x509 -in first.crt -outform DER'), key), /-inform DER/);
     await assert.rejects(read(bundle, bundle), /PKCS #12/);
     await assert.rejects(read(first.cert + upper.cert + root.cert, key), /certificate of "CN=lower"/);
     await assert.rejects(read(whole, key, undefined, Date.now() - DAY), /not valid before/);
@@ -145,6 +145,15 @@ describe("a company's certificate for clients", () => {
     assert.equal(disk.files.get(places.sitePair), second.key + chainOf(second));
     assert.equal(disk.files.get(places.siteCert), chainOf(second));
     assert.equal(disk.modes.get(places.sitePair), 0o600);
+  });
+
+  it('keeps the last good pair if no handshake succeeds with the new one, and reports that', async () => {
+    const disk = new Disk();
+    await renew(disk, put(chainOf(first), first.key));
+    const odd = company.server('odd', lower, { newKey: 'ec -pkeyopt ec_paramgen_curve:brainpoolP256r1' });
+    assert.match(await renew(disk, put(chainOf(odd), odd.key)), /keeps.*trial handshake/);
+    assert.equal(disk.files.get(places.sitePair), first.key + chainOf(first));
+    assert.equal((await siteWish(disk, signal, file('config.toml'))).kind, 'unusable');
   });
 
   it('follows links that a renewal moves', async () => {

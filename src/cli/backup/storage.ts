@@ -3,7 +3,7 @@ import type { StorageFlag } from '../../config/options/operation.js';
 import { quote } from '../../domain/address.js';
 import { KEY_FILE, type Repository } from '../../domain/backup/backup.js';
 import { PgcmError } from '../../domain/errors.js';
-import { readUserText, SMALL_FILE } from '../../util/files/user-file.js';
+import { readPemFile } from '../../util/crypto/pem.js';
 import { azureKey } from './azure-key.js';
 import { googleKey } from './google-key.js';
 import { s3Keys } from './s3-keys.js';
@@ -41,8 +41,16 @@ export async function storageAt(location: string, config: StorageConfig): Promis
   if (access.usesRole && access.file !== '')
     throw wrong('give either --instance-role or a file with keys, not both');
   const options = await optionsAt(location, access, config);
-  const authority = given('ca-file') && (await readUserText(given('ca-file'), { limit: SMALL_FILE }));
+  const authority = given('ca-file') && (await authorityIn(given('ca-file')));
   return { options, authority };
+}
+
+/** pgBackRest reads only PEM, and no certificate at all of a file with a damaged one. */
+async function authorityIn(path: string): Promise<string> {
+  const { pem, damage, unknown } = await readPemFile(path, 'certificate');
+  const unread = damage ?? unknown;
+  if (unread !== undefined) throw wrong(unread);
+  return pem.toString();
 }
 
 /** @throws PgcmError `usage` if a value would not stay as it is in pgBackRest's file */

@@ -68,10 +68,12 @@ export async function siteCertificateSteps(
         `pgcm's services on ${hostname()} cannot see ${hidden}. Put the file into a folder such as /etc/ssl/private`,
       );
   }
-  const { own, chain } = await checkSiteFiles(system, files);
+  const { own, chain, warnings } = await checkSiteFiles(system, files, signal);
   const [former] = certificatesOfPem(await system.read(places.siteCert));
   const lost = namesOf(former).filter((name) => !namesOf(own).includes(name));
-  const warning = lost.length === 0 ? '' : `. Warning: it no longer lists ${lost.join(', ')}`;
+  const warning = [...(lost.length === 0 ? [] : [`it no longer lists ${lost.join(', ')}`]), ...warnings]
+    .map((text) => `. Warning: ${text}`)
+    .join('');
   return [
     {
       what: `show clients the certificate for ${own.subjectAltName ?? own.subject}, from the CA "${topAuthorities(chain).join('" or "')}"${warning}`,

@@ -10,6 +10,7 @@ import {
 } from '../../setup/certificates/certificates.js';
 import { certificatesOfPem, endOf, hasIssued } from '../../util/crypto/chains.js';
 import { chainFor, readPemFile } from '../../util/crypto/pem.js';
+import { handshakeProblem } from '../../util/crypto/trial-handshake.js';
 
 /** The CA of a site, as `pgcm certificates replace-ca` takes it. */
 
@@ -44,6 +45,13 @@ export function describeAuthority({ cert }: Authority): string {
 
 const oneLine = (name: string): string => name.replaceAll('\n', ', ');
 
+/** etcd is written in Go, whose crypto/x509 refuses a whole file of CAs for a curve that it lacks, such as brainpool. */
+const isKnownToEtcd = ({ publicKey }: X509Certificate): boolean =>
+  publicKey.asymmetricKeyType !== 'ec' ||
+  ['secp224r1', 'prime256v1', 'secp384r1', 'secp521r1'].includes(
+    publicKey.asymmetricKeyDetails?.namedCurve ?? '',
+  );
+
 function chainProblem(cert: string): string | undefined {
   if (!new X509Certificate(cert).ca)
     return 'this is not the certificate of a CA. It needs CA:TRUE, and keyCertSign if it has a key usage';
@@ -51,6 +59,8 @@ function chainProblem(cert: string): string | undefined {
   for (const one of chain) {
     if (Date.parse(one.validFrom) > Date.now() || endOf(one) < Date.now() + LEAST_LIFE)
       return `a certificate in it is valid only from ${one.validFrom} to ${one.validTo}. It must last for another week`;
+    if (!isKnownToEtcd(one))
+      return `etcd cannot use the key of ${oneLine(one.subject)}. pgcm needs a CA with a key of RSA, ECDSA (P-256, P-384 or P-521) or Ed25519`;
     // PostgreSQL's clients and PgBouncer accept only a chain that ends with a root.
     if (!chain.some((issuer) => hasIssued(issuer, one)))
       return `add the certificate of the CA above it: ${oneLine(one.issuer)}`;
@@ -61,8 +71,15 @@ function chainProblem(cert: string): string | undefined {
 /** A replacement cannot be taken back once it signs, so the CA first signs a certificate for a test. */
 async function trialProblem(authority: Authority, signal: AbortSignal): Promise<string | undefined> {
   try {
-    await sign(authority, publicKeyOf(newKey()), { commonName: DATABASE_HOST, addresses: ANY_HOST }, signal);
-    return undefined;
+    const key = newKey();
+    const issued = await sign(
+      authority,
+      publicKeyOf(key),
+      { commonName: DATABASE_HOST, addresses: ANY_HOST },
+      signal,
+    );
+    const problem = await handshakeProblem(issued + authority.cert, key, signal);
+    return problem && `a trial handshake with a certificate of this CA has failed: ${problem}`;
   } catch (error) {
     if (!(error instanceof PgcmError) || error.code !== 'refused') throw error;
     return `${error.message}. pgcm needs a CA that may sign for servers and clients of any name`;

@@ -19,8 +19,12 @@ export function siteFilesIn(options: Readonly<Record<string, unknown>>): ServerF
   );
 }
 
-export async function checkSiteFiles(system: Pick<System, 'read'>, files: ServerFiles): Promise<ServerChain> {
-  return readServerChain(files, await system.read(places.siteCert));
+export async function checkSiteFiles(
+  system: Pick<System, 'read'>,
+  files: ServerFiles,
+  signal: AbortSignal,
+): Promise<ServerChain> {
+  return readServerChain(files, await system.read(places.siteCert), Date.now(), signal);
 }
 
 /** What this host's configuration asks for. */
@@ -42,7 +46,7 @@ export async function siteWish(
     const files = siteFilesIn((await readTomlFile(config, signal)).table);
     return files === undefined
       ? { kind: 'none' }
-      : { kind: 'usable', found: await checkSiteFiles(system, files) };
+      : { kind: 'usable', found: await checkSiteFiles(system, files, signal) };
   } catch (error) {
     return { kind: 'unusable', problem: describeError(error) };
   }
@@ -59,10 +63,10 @@ export async function copySiteCertificate(
     return;
   }
   if (wish.kind === 'none') return dropCopy(system);
-  const { chain, key } = wish.found;
+  const { chain, key, warnings } = wish.found;
   await system.write(places.sitePair, key + chain, onlyPostgres);
   if (await system.write(places.siteCert, chain, worldReadable))
-    say('PgBouncer gets the new certificate of client-tls-cert');
+    say(['PgBouncer gets the new certificate of client-tls-cert', ...warnings].join('. Warning: '));
 }
 
 /** This takes two runs, because a PgBouncer cannot start while its configuration names a missing file. */

@@ -2,7 +2,8 @@ import { X509Certificate } from 'node:crypto';
 
 /** The certificates in a PEM text, without damaged ones. */
 export function certificatesOfPem(pem: string | Buffer = ''): readonly X509Certificate[] {
-  const blocks = pem.toString().match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
+  const blocks =
+    pem.toString().match(/-----BEGIN ((?:TRUSTED )?CERTIFICATE)-----[^-]+-----END \1-----/g) ?? [];
   return blocks.flatMap((block) => {
     try {
       return [new X509Certificate(block)];
@@ -16,6 +17,9 @@ export const endOf = ({ validTo }: X509Certificate): number => Date.parse(validT
 
 export const hasIssued = (issuer: X509Certificate, cert: X509Certificate): boolean =>
   cert.checkIssued(issuer) && cert.verify(issuer.publicKey);
+
+export const isRoot = (one: X509Certificate): boolean =>
+  one.subject === one.issuer && one.verify(one.publicKey);
 
 /**
  * When the first CA above this certificate expires. A file of trusted CAs may have others, which do not count.

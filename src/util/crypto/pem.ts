@@ -1,25 +1,30 @@
-import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { createPrivateKey } from 'node:crypto';
 import { PgcmError } from '../../domain/errors.js';
-import { editable } from '../files/editable-text.js';
-import { LARGE_FILE, lineAt, readUserBytes } from '../files/user-file.js';
+import { LARGE_FILE, readUserBytes } from '../files/user-file.js';
+import { shellWord } from '../text/shell-word.js';
+import { certificatesOfPem } from './chains.js';
+import { type FilePart, partsOf } from './file-parts.js';
 
 export type PemKind = 'certificate' | 'private key';
 
+/** Each message begins with the path. */
 export interface PemFile {
   /** The certificates or the key of the file, in the one layout that OpenSSL accepts. */
   readonly pem: Buffer;
-  /** Set if a later certificate is damaged, and was left out. The message begins with the path. */
+  /** Set if a certificate cannot be read, and was left out. */
   readonly damage: string | undefined;
+  /** Set if data of an unknown format was left out. */
+  readonly unknown?: string;
+  /** Set if something else than a certificate or a key was left out, such as a CRL. */
+  readonly unused?: string;
 }
 
-const LABELS = { certificate: /^(TRUSTED )?CERTIFICATE$/, 'private key': /PRIVATE KEY$/ };
-
-/** A block ends at the next marker, so that a block that was cut off does not swallow the following one. */
-const BLOCK = /-----BEGIN ([A-Z0-9 ]+)-----([^]*?)(?:(-----END \1-----)|(?=-----BEGIN )|$)/g;
+/** What a user must be told about a file that pgcm uses all the same. */
+export const warningsOf = ({ damage, unknown, unused }: PemFile): readonly string[] =>
+  [damage, unknown, unused].filter((one) => one !== undefined);
 
 /**
- * Reads a PEM file, however it was pasted together: indented, joined without a line break, with text between the blocks,
- * or with a key and certificates in one file.
+ * Reads the certificates or the key of a file, however it was put together from PEM, DER and PKCS #7.
  * @throws PgcmError `usage`. The message begins with the path.
  */
 export async function readPemFile(path: string, kind: PemKind, signal?: AbortSignal): Promise<PemFile> {
@@ -28,56 +33,53 @@ export async function readPemFile(path: string, kind: PemKind, signal?: AbortSig
 
 /** Like readPemFile(), for the content of the file `path`. */
 export function pemIn(bytes: Buffer, path: string, kind: PemKind): PemFile {
-  const { text } = editable(bytes);
-  const refuse = (why: string): PgcmError => new PgcmError('usage', `${path}: ${why}`);
-  const found = [...text.matchAll(BLOCK)].filter(([, label = '']) => LABELS[kind].test(label));
-  const blocks = kind === 'certificate' ? found : found.slice(0, 1);
-  const [first] = blocks;
-  if (first === undefined)
-    throw refuse(`does not contain a ${kind} in PEM format${ifDer(bytes, path, kind)}`);
-  if (/ENCRYPTED PRIVATE|Proc-Type:.*ENCRYPTED/.test(first[0])) {
-    throw refuse(
-      `the private key is encrypted, and pgcm cannot ask for a passphrase. To decrypt it, run: openssl pkey -in ${path} -out NEW-FILE`,
-    );
+  const parts = partsOf(bytes);
+  const tell = (part: FilePart | undefined): string | undefined =>
+    part && `${path}: ${whyUnused(part, path, part === parts[0])}`;
+  const read = parts.flatMap((part) => (part.kind === kind ? part.pem : []));
+  const damage = tell(parts.find((part) => hides(part, kind)));
+  const unknown = tell(parts.find((part) => part.kind === 'unknown'));
+  const other = parts.find((part) => part.kind === 'other' && !part.label.endsWith('PARAMETERS'));
+  const [first] = read;
+  if (first === undefined) {
+    const hint = other ?? parts.find((part) => part.kind === 'unknown');
+    const why = hint === undefined ? '' : `: ${whyUnused(hint, path, false)}`;
+    throw new PgcmError('usage', damage ?? `${path}: does not contain a ${kind} in PEM format${why}`);
   }
-  if (first[1] === 'OPENSSH PRIVATE KEY') throw refuse('this is a key for SSH, not the key of a certificate');
-  const clean = blocks.map(([, label = '', body = '', end]) => end && cleanBlock(label, body));
-  const damaged = blocks.find((_, at) => clean[at] === undefined || (at === 0 && !parses(clean[0], kind)));
-  const why =
-    damaged && `the ${kind} in line ${lineAt(text, damaged.index)} is damaged or cut off: copy it again`;
-  if (damaged === first) throw refuse(why ?? '');
-  return { pem: Buffer.from(clean.join('')), damage: why && `${path}: ${why}` };
+  if (kind === 'private key') return { pem: Buffer.from(first), damage: undefined };
+  const unused = tell(other);
+  return { pem: Buffer.from(read.join('')), damage, ...(unknown && { unknown }), ...(unused && { unused }) };
 }
 
-/** Returns undefined unless the body is the Base64 form of a whole DER sequence. */
-function cleanBlock(label: string, body: string): string | undefined {
-  // A value from JSON or YAML may have \n as two characters.
-  const base64 = body.replace(/\\[nr]|\s/g, '');
-  if (!/^[A-Za-z0-9+/]+={0,2}$/.test(base64) || !isDer(Buffer.from(base64, 'base64'))) return undefined;
-  return `-----BEGIN ${label}-----\n${base64.replace(/.{1,64}/g, '$&\n')}-----END ${label}-----\n`;
-}
+const hides = (part: FilePart, kind: PemKind): boolean =>
+  part.kind === 'pkcs12' ||
+  (part.kind === 'damaged' && part.was === kind) ||
+  (part.kind === 'encrypted key' && kind === 'private key');
 
-function isDer(bytes: Buffer): boolean {
-  const [tag, size = 0] = bytes;
-  const digits = size > 0x80 ? size - 0x80 : 0;
-  if (tag !== 0x30 || digits > 3 || bytes.length < 2 + digits) return false;
-  return bytes.length >= 2 + digits + (digits === 0 ? size : bytes.readUIntBE(2, digits));
-}
-
-function ifDer(bytes: Buffer, path: string, kind: PemKind): string {
-  if (bytes.length < 40 || !bytes.some((byte) => byte < 9) || !isDer(bytes)) return '';
-  const tool = kind === 'certificate' ? 'x509' : 'pkey';
-  return `. It is a binary file, such as DER or PKCS #12. For DER, run: openssl ${tool} -inform DER -in ${path} -out NEW-FILE`;
-}
-
-function parses(pem: string | undefined, kind: PemKind): boolean {
-  try {
-    if (kind === 'certificate') new X509Certificate(pem ?? '');
-    else createPrivateKey(pem ?? '');
-    return true;
-  } catch {
-    return false;
-  }
+function whyUnused(part: FilePart, path: string, isFirst: boolean): string {
+  const { place } = part;
+  const where = 'line' in place ? `in line ${place.line}` : `at byte ${place.byte}`;
+  const file = shellWord(path);
+  if (part.kind === 'damaged') return `the ${part.was} ${where} is damaged or cut off: copy it again`;
+  if (part.kind === 'encrypted key')
+    return `the private key is encrypted, and pgcm cannot ask for a passphrase. To write only the key, decrypted, run: openssl pkey -in ${file} -out NEW-FILE`;
+  if (part.kind === 'other')
+    return part.label === 'OPENSSH PRIVATE KEY'
+      ? 'this is a key for SSH, not the key of a certificate'
+      : `pgcm does not use the ${part.label} ${where}`;
+  if (part.kind !== 'pkcs12')
+    return `the data ${where} is not PEM, DER or PKCS #7. Remove it, or replace it with a certificate in such a format`;
+  // Unlike openssl x509, this keeps the CAs of the chain.
+  const convert = `openssl pkcs12 ${part.isLegacy ? '-legacy ' : ''}-noenc -out NEW-FILE`;
+  const command =
+    'line' in place
+      ? isFirst
+        ? `grep -v -e ----- ${file} | base64 -di | ${convert}`
+        : `${convert} -in PFX-FILE`
+      : place.byte > 1
+        ? `tail -c +${place.byte} ${file} | ${convert}`
+        : `${convert} -in ${file}`;
+  return `the data ${where} is PKCS #12 (.pfx), and pgcm cannot ask for its passphrase. To write its key and all its certificates into one file, run: ${command}`;
 }
 
 /**
@@ -86,9 +88,7 @@ function parses(pem: string | undefined, kind: PemKind): boolean {
  */
 export function chainFor(key: Buffer, chain: Buffer): Buffer | undefined {
   const privateKey = createPrivateKey(key);
-  const blocks = chain.toString().split(/(?=-----BEGIN )/);
-  const own = blocks.find(
-    (block) => parses(block, 'certificate') && new X509Certificate(block).checkPrivateKey(privateKey),
-  );
-  return own === undefined ? undefined : Buffer.from([own, ...blocks.filter((one) => one !== own)].join(''));
+  const all = certificatesOfPem(chain);
+  const own = all.find((one) => one.checkPrivateKey(privateKey));
+  return own && Buffer.from([own, ...all.filter((one) => one !== own)].join(''));
 }

@@ -2,9 +2,10 @@ import { createPrivateKey, type X509Certificate } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
 import { describeError, PgcmError } from '../../domain/errors.js';
-import { certificatesOfPem, endOf, hasIssued } from './chains.js';
-import { readPemFile } from './pem.js';
+import { certificatesOfPem, endOf, hasIssued, isRoot } from './chains.js';
+import { readPemFile, warningsOf } from './pem.js';
 import { systemBundle } from './system-cas.js';
+import { handshakeProblem } from './trial-handshake.js';
 
 export interface ServerFiles {
   readonly cert: string;
@@ -16,7 +17,12 @@ export interface ServerChain {
   /** `own`, and then the CAs above it, in PEM format. */
   readonly chain: string;
   readonly key: string;
+  /** What the file has besides this chain. */
+  readonly warnings: readonly string[];
 }
+
+const STRONG_ENOUGH =
+  'Ask your CA for a certificate with a key of RSA (2048 bits or more) or ECDSA (P-256 or P-384), and a chain that is signed with SHA-256 or better';
 
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
 
@@ -29,30 +35,47 @@ export async function readServerChain(
   files: ServerFiles,
   former: string | undefined,
   now: number = Date.now(),
+  signal: AbortSignal = new AbortController().signal,
 ): Promise<ServerChain> {
   const refuse = (why: string): PgcmError => new PgcmError('usage', `${files.cert}: ${why}`);
-  const { pem, damage } = await readPemFile(files.cert, 'certificate');
-  if (damage !== undefined) throw new PgcmError('usage', damage);
+  const file = await readPemFile(files.cert, 'certificate');
   const key = (await readPemFile(files.key, 'private key')).pem.toString();
-  const all = certificatesOfPem(pem).toSorted((one, other) => endOf(other) - endOf(one));
+  const all = certificatesOfPem(file.pem).toSorted((one, other) => endOf(other) - endOf(one));
   const valid = all.filter((one) => whyNotValid(one, now) === undefined);
   const privateKey = createPrivateKey(key);
   const own = [...valid, ...all].find((one) => one.checkPrivateKey(privateKey));
   if (own === undefined)
-    throw new PgcmError('usage', `${files.key} is not the private key of the certificate in ${files.cert}`);
+    throw new PgcmError(
+      'usage',
+      file.damage ?? `${files.key} is not the private key of the certificate in ${files.cert}`,
+    );
   const why = whyNotValid(own, now) ?? whyNotForServers(own);
   if (why !== undefined) throw refuse(`the certificate ${why}`);
 
   const chain = withIssuers(own, valid);
+  // Unknown data is probably the missing issuer, unless the file has one, or clients have done without.
+  const unread = file.damage ?? (chain.length === 1 && former === undefined ? file.unknown : undefined);
   const gap = strayAuthority(chain, all, now) ?? lostAuthority(chain, former);
-  if (gap !== undefined && !(await reachesRoot(chain))) throw refuse(gap);
+  if ((unread ?? gap) !== undefined && !(await reachesRoot(chain)))
+    throw new PgcmError('usage', unread ?? [`${files.cert}: ${gap}`, ...warningsOf(file)].join('. '));
   try {
     // This is the level of Debian's OpenSSL. That of Node.js can be lower.
     createSecureContext({ cert: chain.join(''), key, ciphers: 'DEFAULT:@SECLEVEL=2' });
   } catch (error) {
-    throw refuse(`OpenSSL does not accept the certificate: ${describeError(error)}`);
+    throw refuse(`OpenSSL does not accept the certificate: ${describeError(error)}. ${STRONG_ENOUGH}`);
   }
-  return { own, chain: chain.join(''), key };
+  const problem = await handshakeProblem(chain.join(''), key, signal);
+  if (problem !== undefined) {
+    const advice = problem.includes('rejects the chain') ? 'Ask your CA for a correct chain' : STRONG_ENOUGH;
+    throw refuse(`a trial handshake has failed: ${problem}. ${advice}`);
+  }
+  const leftOut = all
+    .filter((one) => !chain.some(({ fingerprint256 }) => fingerprint256 === one.fingerprint256))
+    .map(
+      (one) =>
+        `${files.cert}: "${inOneLine(one.subject)}" ${whyNotValid(one, now) ?? 'is no part of the chain'}, so clients do not get it`,
+    );
+  return { own, chain: chain.join(''), key, warnings: [...warningsOf(file), ...new Set(leftOut)] };
 }
 
 /** The names of the CAs at which a chain ends. A client must trust one. A cross-signed chain can have several. */
@@ -64,8 +87,6 @@ export function topAuthorities(chain: string | undefined): readonly string[] {
 
 /** Node.js gives undefined for an empty name. */
 const inOneLine = (name: string | undefined): string => (name ?? '').replaceAll('\n', ', ');
-
-const isRoot = (one: X509Certificate): boolean => one.subject === one.issuer && one.verify(one.publicKey);
 
 function whyNotValid(one: X509Certificate, now: number): string | undefined {
   if (endOf(one) < now) return `expired at ${new Date(one.validTo).toISOString()}`;

@@ -2,24 +2,28 @@ import { X509Certificate } from 'node:crypto';
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls';
 import { newClient } from '../../../adapters/postgres/client/login.js';
 import { type SourceUri, SYSTEM_CAS } from './uri.js';
-import { readUserText, LARGE_FILE } from '../../../util/files/user-file.js';
+import { readPemFile, warningsOf } from '../../../util/crypto/pem.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { MOST_AUTHORITY_BYTES, type ImportSource } from '../../../domain/operations/import.js';
 import { sourceLogin, LOGIN_LIMIT, describeLogin } from '../servers.js';
 import { systemBundle } from '../../../util/crypto/system-cas.js';
 
 /** The certificates with which all hosts check the source. Each host can read them, so a key in the file stays behind. */
-export async function readAuthority(uri: SourceUri, signal: AbortSignal): Promise<string> {
+export async function readAuthority(
+  uri: SourceUri,
+  signal: AbortSignal,
+  warn: (text: string) => void = () => undefined,
+): Promise<string> {
   if (uri.caFile === '') return '';
   const path = uri.caFile === SYSTEM_CAS ? systemBundle() : uri.caFile;
-  const text = await readUserText(path, { limit: LARGE_FILE, signal });
-  const all = text.match(/-----BEGIN CERTIFICATE-----[\w+/=\s]+-----END CERTIFICATE-----/g);
-  if (all === null) throw new PgcmError('usage', `${path} has no certificate in PEM format`);
-  const bundle = `${all.join('\n')}\n`;
+  const file = await readPemFile(path, 'certificate', signal);
+  for (const text of warningsOf(file)) warn(text);
+  const bundle = file.pem.toString();
   if (bundle.length <= MOST_AUTHORITY_BYTES) return bundle;
   // A service's bundle for all its regions does not fit into etcd.
   const chain = await chainOf({ ...uri, authority: bundle }, path);
-  return `${[...new Set(all)].filter((one) => chain.includes(new X509Certificate(one).fingerprint256)).join('\n')}\n`;
+  const all = new Set(bundle.split(/(?=-----BEGIN )/));
+  return [...all].filter((one) => chain.includes(new X509Certificate(one).fingerprint256)).join('');
 }
 
 /** The CAs of this host that vouch for the source and its name. @throws PgcmError if none does */

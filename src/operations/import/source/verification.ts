@@ -25,7 +25,13 @@ export async function verifiedSource(
   signal: AbortSignal,
 ): Promise<ImportSource> {
   const { host, port, user, tls, binding } = uri;
-  let source: ImportSource = { host, port, user, tls, authority: await readAuthority(uri, signal) };
+  let source: ImportSource = {
+    host,
+    port,
+    user,
+    tls,
+    authority: await readAuthority(uri, signal, trial.warn),
+  };
   const unmet: string[] = [];
   if (uri.impliesCheck) {
     try {

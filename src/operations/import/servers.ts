@@ -254,6 +254,5 @@ export const onBoth = <T>({ from, to }: Flow, ask: (server: ImportServer) => Pro
 
 const MOST_NAMED = 8;
 
-export const some = (names: readonly string[]): string =>
-  names.slice(0, MOST_NAMED).join(', ') +
-  (names.length > MOST_NAMED ? ` and ${names.length - MOST_NAMED} more` : '');
+export const some = (names: readonly string[], most: number = MOST_NAMED): string =>
+  names.slice(0, most).join(', ') + (names.length > most ? ` and ${names.length - most} more` : '');

@@ -7,7 +7,8 @@ import { IMPORT_WAL_TIMEOUT } from '../../adapters/postgres/settings/receiver-ti
 import { whileAdvancing, Stalled } from '../../util/time/advancing.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { RELATIONS, ofExtensions, TABLES } from './schema/catalog.js';
+import { RESTRICTED_TABLES } from './schema/as-owner.js';
+import { RELATIONS, ofExtensions } from './schema/catalog.js';
 import { resetReceiver } from './schema/adopt-settings.js';
 import { type Blockage, blockageOf } from './tables/blockage.js';
 import { FailureStreak, LOOK_INTERVAL, sightStream } from './tables/failures.js';
@@ -53,9 +54,7 @@ export const subscribedPublications = ({ database, to }: Flow): Promise<readonly
  */
 export async function applyOptions({ database, to }: Flow): Promise<string> {
   // Since PostgreSQL 16, changes are applied as the owner of the table, whom a forced policy or a REVOKE stops.
-  const restricted = `${TABLES} c, unnest('{SELECT,INSERT,UPDATE,DELETE,TRUNCATE}'::text[]) privilege
-    WHERE relforcerowsecurity OR NOT has_table_privilege(relowner, oid, privilege)`;
-  const isRestricted = (await to.version(database)) >= 16 && (await to.has(database, restricted));
+  const isRestricted = (await to.version(database)) >= 16 && (await to.has(database, RESTRICTED_TABLES));
   return `synchronous_commit = 'off', streaming = off ${isRestricted ? ', run_as_owner = true' : ''}`;
 }
 

@@ -128,7 +128,9 @@ function otherSigned([signed]: readonly DerValue[]): Content | undefined {
 /** What comes between the lines of Base64: indentation, the quoting of mails and of strings, and non-ASCII spaces. */
 const FILLER = String.raw`\s>|"',\\\x80-\xff`;
 const FILLERS = new RegExp(`[${FILLER}]`, 'g');
-const BASE64_RUN = new RegExp(`[A-Za-z0-9+/${FILLER}]*`, 'y');
+
+/** A SEQUENCE in Base64 begins with these letters. The bound keeps a mail with a large attachment quick to read. */
+const BASE64_RUN = new RegExp(`M[A-I][A-Za-z0-9+/${FILLER}]{0,100000}`, 'y');
 
 /** A block ends at the next BEGIN line, so that a block that was cut off does not swallow the following one. */
 const BLOCK = /-----BEGIN ([A-Z0-9 ]+)-----([^]*?)(?:(END \1)|(?=-----BEGIN )|$)/;

@@ -11,6 +11,7 @@ import { copyRoles } from '../rights/roles.js';
 import { createDatabase } from '../databases.js';
 import { createRecords } from '../records.js';
 import { carryRights, thatMatter, describeRight } from '../rights/carry.js';
+import { asOwnerOf, withOwnerOf } from './as-owner.js';
 import { createEntry } from './create.js';
 import { FUNCTIONS, TABLES, SCHEMAS } from './catalog.js';
 import { populatedViews } from '../tables/views.js';
@@ -80,13 +81,16 @@ async function restore(
     if (error !== undefined) failures.push(await explain(source, database, keyOf(entry), error));
   }
   const lost = await thatMatter(cluster, database, await carryRights(task, database, [database]));
-  for (const { name, statement } of await trials(task, database)) {
+  for (const { name, statement, isOfTable } of await trials(task, database)) {
     const error = await rejectionOf(
       cluster.rows(database, `SET LOCAL statement_timeout = '2s'; ${statement}`),
     );
     // Other errors may be due to the missing rows, such as a division by zero.
-    if (error !== undefined && /^(42|3F)/.test(error.state))
-      failures.push(await explain(source, database, name, error));
+    if (error === undefined || !/^(42|3F)/.test(error.state)) continue;
+    // A worker may have more privileges than the table's owner, but not within a SECURITY DEFINER function.
+    if (isOfTable && error.state === DENIED && !(await source.has(database, DEFINERS, error.context)))
+      continue;
+    failures.push(await explain(source, database, name, error));
   }
   return { failures, lostRights: lost.map(describeRight) };
 }
@@ -105,7 +109,14 @@ const SAMPLE_ROWS = 10;
 interface Trial {
   readonly name: string;
   readonly statement: string;
+  readonly isOfTable: boolean;
 }
+
+const DENIED = '42501';
+
+/** Lets the owner insert into its table, on the temporary server. */
+const LENT_RIGHTS =
+  'GRANT INSERT ON %2$s TO %1$s; GRANT USAGE ON SCHEMA %3$s TO %1$s; ALTER ROLE %1$s BYPASSRLS';
 
 /** A function in PL/pgSQL looks up its names only when it runs. So some rows are inserted, and the views are filled. */
 async function trials(task: ImportTask, database: string): Promise<readonly Trial[]> {
@@ -125,14 +136,20 @@ async function trials(task: ImportTask, database: string): Promise<readonly Tria
         name: `the rows of ${name}`,
         statement: computing(
           settings,
-          `INSERT INTO ${name} (${columns.join()}) OVERRIDING SYSTEM VALUE VALUES ${rows.join()}`,
+          `${withOwnerOf(name, LENT_RIGHTS)}; ${asOwnerOf(name, `INSERT INTO ${name} (${columns.join()}) OVERRIDING SYSTEM VALUE VALUES ${rows.join()}`)}`,
         ),
+        isOfTable: true,
       });
   }
   for (const { name, refresh } of await populatedViews({ database, from: source, to: cluster }))
-    found.push({ name: `the rows of ${name}`, statement: refresh });
+    found.push({ name: `the rows of ${name}`, statement: refresh, isOfTable: false });
   return found;
 }
+
+/** Whether the context $1 of an error names the function `p`. */
+const IS_IN_CONTEXT = `(strpos($1, 'function "' || proname || '"') > 0 OR strpos($1, 'function ' || oid::regprocedure) > 0)`;
+
+const DEFINERS = `${FUNCTIONS} p WHERE prosecdef AND ${IS_IN_CONTEXT}`;
 
 /** For each function that the context $1 of an error names, a statement that gives it a search path. */
 const SEARCH_PATHS = `
@@ -140,7 +157,7 @@ const SEARCH_PATHS = `
     (SELECT string_agg(quote_ident(nspname), ', ' ORDER BY n.oid <> pronamespace, nspname <> 'public', nspname) FROM pg_namespace n
      WHERE n.oid IN ${SCHEMAS} AND (n.oid = pronamespace OR nspname = 'public' OR n.oid IN (SELECT extnamespace FROM pg_extension))))
   FROM ${FUNCTIONS} p WHERE prokind = 'f' AND coalesce(proconfig::text, '') !~ 'search_path='
-    AND (strpos($1, 'function "' || proname || '"') > 0 OR strpos($1, 'function ' || oid::regprocedure) > 0)`;
+    AND ${IS_IN_CONTEXT}`;
 
 async function explain(
   source: ImportServer,
@@ -148,7 +165,7 @@ async function explain(
   name: string,
   error: StatementError,
 ): Promise<ImportProblem> {
-  const isDenied = error.state === '42501';
+  const isDenied = error.state === DENIED;
   const statements = isDenied ? [] : await source.list(database, SEARCH_PATHS, error.context);
   const other = isDenied
     ? 'Its owner is no superuser in the cluster. Grant it that privilege on the source'

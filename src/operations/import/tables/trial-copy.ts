@@ -2,7 +2,7 @@ import { describeError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { computingRows, recordedSettings } from '../schema/settings.js';
-import type { Flow } from '../servers.js';
+import { type Flow, literal } from '../servers.js';
 
 /** PostgreSQL tells only its log why it cannot copy a table. So pgcm tries the same, in a transaction that never commits. */
 
@@ -15,7 +15,7 @@ const COLUMNS = `SELECT string_agg(quote_ident(attname), ',' ORDER BY attnum) FR
   WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped`;
 
 /** Since PostgreSQL 16, a worker usually acts as the owner of the table. */
-const AS_WORKER = `SELECT set_config('role', pg_get_userbyid(relowner), true) FROM pg_class, pg_subscription s JOIN pg_database d ON d.oid = subdbid
+const WORKER_ROLE = `SELECT relowner::regrole::text FROM pg_class, pg_subscription s JOIN pg_database d ON d.oid = subdbid
   WHERE pg_class.oid = $1::regclass AND datname = current_database() AND to_jsonb(s) ->> 'subrunasowner' = 'false'`;
 
 /** @param table is no longer subscribed @returns the error of either side, if there is one */
@@ -38,7 +38,11 @@ async function tryCopy({ database, from, to }: Flow, table: string): Promise<voi
     database,
     `BEGIN; ${computingRows(await recordedSettings(to, database), `SET LOCAL lc_monetary = 'C'`)}`,
   );
-  await to.rows(database, AS_WORKER, table);
+  const insert = `INSERT INTO ${table} (${written}) OVERRIDING SYSTEM VALUE SELECT ${written} FROM unnest($1::${table}[])`;
+  // The table's functions could undo SET ROLE, but not SECURITY DEFINER. They could alter this one, so each call gets a new one.
+  const prepare = `CREATE OR REPLACE FUNCTION pg_temp.trial(pg_catalog.text) RETURNS pg_catalog.void LANGUAGE plpgsql SECURITY DEFINER
+    AS ${literal(`BEGIN ${insert}; END`)};
+    ALTER FUNCTION pg_temp.trial(pg_catalog.text) OWNER TO ${(await to.value(database, WORKER_ROLE, table)) ?? 'CURRENT_USER'}`;
   await from.rows(
     database,
     `BEGIN; DECLARE trial CURSOR FOR SELECT line FROM (SELECT ROW(${all})::text AS line FROM ONLY ${table}) t
@@ -47,10 +51,7 @@ async function tryCopy({ database, from, to }: Flow, table: string): Promise<voi
   for (const end = monotonic() + LIMIT; monotonic() < end;) {
     const rows = await from.list(database, `FETCH ${ROWS_AT_ONCE} FROM trial`);
     if (rows.length === 0) return;
-    await to.rows(
-      database,
-      `INSERT INTO ${table} (${written}) OVERRIDING SYSTEM VALUE SELECT ${written} FROM unnest($1::${table}[])`,
-      rows,
-    );
+    await to.rows(database, prepare);
+    await to.rows(database, 'SELECT pg_temp.trial($1::pg_catalog.text)', rows);
   }
 }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
+import { createRecords } from '../../src/operations/import/records.js';
 import { whyCopyFails } from '../../src/operations/import/tables/trial-copy.js';
 import { ImportPair } from './import-pair.js';
 import { becomeServerUser } from './server-process.js';
@@ -40,6 +41,8 @@ describe('the functions of ordinary roles in an import', () => {
     assert.equal(await named(), appliesAsOwner ? always : `checked(integer), ${always}`);
     pair.psql('REVOKE INSERT ON t FROM app');
     assert.equal(await named(), `checked(integer), ${always}`);
+    await pair.ask('source', 'ALTER TABLE t OWNER TO pg_database_owner');
+    assert.equal(await named(), `checked(integer), ${always}`);
     pair.psql('DROP TABLE t; DROP DOMAIN d');
     assert.equal(await named(), undefined);
   });
@@ -59,5 +62,17 @@ describe('the functions of ordinary roles in an import', () => {
     assert.equal(await pair.ask('cluster', 'SELECT count(*)::int FROM "a b"'), 2);
     await pair.ask('cluster', 'DELETE FROM "a b"');
     assert.equal(await whyCopyFails(pair.flow(t), 'public."a b"'), undefined);
+  });
+
+  it('still tell why a table cannot be copied', async (t) => {
+    const flow = { ...pair.flow(t), database: 'postgres' };
+    await createRecords(flow.to, 'postgres');
+    await pair.ask(
+      'source',
+      `CREATE TABLE bad (found text); INSERT INTO bad VALUES ('a "b"'), (NULL)`,
+      'postgres',
+    );
+    await pair.ask('cluster', `CREATE TABLE bad (found text CHECK (found <> 'a "b"'))`, 'postgres');
+    assert.match((await whyCopyFails(flow, 'public.bad')) ?? '', /violates check constraint/);
   });
 });

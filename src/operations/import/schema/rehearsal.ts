@@ -114,9 +114,12 @@ interface Trial {
 
 const DENIED = '42501';
 
-/** Lets the owner insert into its table, on the temporary server. */
-const LENT_RIGHTS =
-  'GRANT INSERT ON %2$s TO %1$s; GRANT USAGE ON SCHEMA %3$s TO %1$s; ALTER ROLE %1$s BYPASSRLS';
+/** Lets the owner insert into its table, on the temporary server. A role such as pg_database_owner cannot be altered. */
+const LENT_RIGHTS = [
+  'GRANT INSERT ON %2$s TO %1$s',
+  'GRANT USAGE ON SCHEMA %3$s TO %1$s',
+  'ALTER ROLE %1$s BYPASSRLS',
+];
 
 /** A function in PL/pgSQL looks up its names only when it runs. So some rows are inserted, and the views are filled. */
 async function trials(task: ImportTask, database: string): Promise<readonly Trial[]> {
@@ -131,12 +134,16 @@ async function trials(task: ImportTask, database: string): Promise<readonly Tria
       database,
       `SELECT ${valuesItem(columns)} FROM ONLY ${name} LIMIT ${SAMPLE_ROWS}`,
     );
+    for (const right of LENT_RIGHTS) await rejectionOf(cluster.rows(database, withOwnerOf(name, right)));
     if (rows.length > 0)
       found.push({
         name: `the rows of ${name}`,
         statement: computing(
           settings,
-          `${withOwnerOf(name, LENT_RIGHTS)}; ${asOwnerOf(name, `INSERT INTO ${name} (${columns.join()}) OVERRIDING SYSTEM VALUE VALUES ${rows.join()}`)}`,
+          asOwnerOf(
+            name,
+            `INSERT INTO ${name} (${columns.join()}) OVERRIDING SYSTEM VALUE VALUES ${rows.join()}`,
+          ),
         ),
         isOfTable: true,
       });

@@ -41,7 +41,7 @@ async function tryCopy({ database, from, to }: Flow, table: string): Promise<voi
   const insert = `INSERT INTO ${table} (${written}) OVERRIDING SYSTEM VALUE SELECT ${written} FROM unnest($1::${table}[])`;
   // The table's functions could undo SET ROLE, but not SECURITY DEFINER. They could alter this one, so each call gets a new one.
   const prepare = `CREATE OR REPLACE FUNCTION pg_temp.trial(pg_catalog.text) RETURNS pg_catalog.void LANGUAGE plpgsql SECURITY DEFINER
-    AS ${literal(`BEGIN ${insert}; END`)};
+    AS ${literal(`BEGIN EXECUTE ${literal(insert)} USING $1; END`)};
     ALTER FUNCTION pg_temp.trial(pg_catalog.text) OWNER TO ${(await to.value(database, WORKER_ROLE, table)) ?? 'CURRENT_USER'}`;
   await from.rows(
     database,

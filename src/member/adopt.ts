@@ -8,6 +8,7 @@ import {
   type EntitlementStore,
   type SeenRecord,
 } from '../domain/replication/entitlement.js';
+import { withUnprovenPromotion } from '../domain/replication/lost-wal.js';
 import { describeError, hasCode, PgcmError } from '../domain/errors.js';
 import type { TopologyStore } from '../domain/stores.js';
 import type { PublishedTopology } from '../domain/cluster/published-topology.js';
@@ -21,6 +22,8 @@ export interface AdoptedData {
   readonly state: string;
   /** Set unless PostgreSQL runs as a primary. */
   readonly needsPromotion?: true;
+  /** PostgreSQL runs as a primary without standby.signal, which pgcm puts back after each of its own promotions. */
+  readonly isPromotedByHand?: true;
 }
 
 export interface AdoptOptions {
@@ -65,14 +68,17 @@ export async function adopt(options: AdoptOptions, signal: AbortSignal): Promise
   if (reading.kind === 'bad' && reading.isNewer === true) throw refused(reading.why);
   const [own, seen] = [await options.ownData(signal), await options.seen(signal)];
   sayFound(reading, own, seen, say);
-  const why = whyNotLost(reading, own, seen);
+  const isByHand = options.isNative && own.isPromotedByHand === true;
+  const why = whyNotLost(reading, own, seen, isByHand ? node : undefined);
   if (why !== undefined) throw refused(why);
   await requireOthersDown(options, signal);
   const topology = await options.topologies.read(signal).catch((error: unknown) => {
     if (hasCode(error, 'unsupported')) throw refused(error.message);
     return undefined;
   });
-  const record = newRecord(node, reading, own, seen, topology);
+  const old = reading.kind === 'record' && reading.record.system === own.system ? reading.record : undefined;
+  const fresh = newRecord(node, old, own, seen, topology);
+  const record = isByHand ? withUnprovenPromotion(fresh, old) : fresh;
   if (options.dryRun) {
     say(`without --dry-run, pgcm would write this record: ${describe(record)}`);
     say('pgcm would also delete the member list (topology) in etcd. pgcm supervise would publish a new one');
@@ -105,11 +111,15 @@ function sayFound(
   say(`PostgreSQL on this node: system identifier ${own.system}; timeline ${own.timeline}; ${own.state}`);
 }
 
-/** Returns the reason for refusing to write a new record, or undefined if the old record really is lost. */
+/**
+ * Returns the reason for refusing to write a new record, or undefined if the old record really is lost.
+ * @param promoted this node, if it was promoted by hand. A record that does not confirm it entitles members that lack its commits.
+ */
 function whyNotLost(
   reading: EntitlementReading,
   own: AdoptedData,
   seen: SeenRecord | undefined,
+  promoted: string | undefined,
 ): string | undefined {
   if (seen !== undefined && seen.system !== own.system) {
     return (
@@ -121,6 +131,8 @@ function whyNotLost(
   }
   if (reading.kind !== 'record' || reading.record.system !== own.system) return undefined;
   if (whyOlder(reading.record, seen) !== undefined) return undefined;
+  const { primary, timeline } = reading.record;
+  if (promoted !== undefined && (primary !== promoted || timeline !== own.timeline)) return undefined;
   return (
     'the record in etcd is still valid, so nothing was lost. The record has the same system identifier as the data of ' +
     `this node, and this node has not seen a newer record. These members may be promoted: ${namesIn(reading.record)}. ` +
@@ -213,12 +225,11 @@ const COUNTERS_AHEAD = 1_000;
 
 function newRecord(
   node: string,
-  reading: EntitlementReading,
+  old: Entitlement | undefined,
   own: AdoptedData,
   seen: SeenRecord | undefined,
   topology: PublishedTopology | undefined,
 ): Entitlement {
-  const old = reading.kind === 'record' && reading.record.system === own.system ? reading.record : undefined;
   const published = topology?.systemIdentifier === own.system ? topology.timeline : 0;
   return {
     system: own.system,
@@ -228,6 +239,7 @@ function newRecord(
     claim: undefined,
     entitled: new Map([[node, own.position]]),
     highest: Math.max(own.timeline, seen?.timeline ?? 0, old?.highest ?? 0, published) + TIMELINES_AHEAD,
+    ...(old?.formerSystems && { formerSystems: old.formerSystems }),
     ...(own.needsPromotion === true && { adopted: own.timeline }),
   };
 }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { adopt, type AdoptOptions } from '../../src/member/adopt.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
+import { timelineInDoubt } from '../../src/domain/replication/lost-wal.js';
 import { hasCode, PgcmError } from '../../src/domain/errors.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
 import { FakeManager, member } from '../fakes/manager.js';
@@ -99,11 +100,59 @@ describe('pgcm adopt', () => {
     assert.equal(store.record.system, system);
   });
 
+  it('keeps the system identifiers from before a major upgrade', async () => {
+    store.put({ ...healthy, counter: 41, formerSystems: ['1'] });
+    await adopt(options, never);
+    assert.deepEqual(store.record.formerSystems, ['1']);
+  });
+
   it('refuses if the record in etcd is still valid', async () => {
     store.put(healthy);
     await refuses({}, /nothing was lost.*pg02 was the last primary/);
     await refuses({ seen: () => Promise.resolve(undefined) }, /nothing was lost/);
     assert.deepEqual(store.record, healthy);
+  });
+
+  describe('on a primary that was promoted by hand', () => {
+    const promotedTo = (timeline: number): Partial<AdoptOptions> => ({
+      isNative: true,
+      ownData: () =>
+        Promise.resolve({ system, timeline, position: 1n, state: 'in production', isPromotedByHand: true }),
+    });
+
+    it('replaces the valid record, also if pgcm has used the same timeline, and only once', async () => {
+      for (const timeline of [4, 5, 6]) {
+        store.put(healthy);
+        await adopt({ ...options, ...promotedTo(timeline) }, never);
+        const { primary, entitled } = store.record;
+        assert.deepEqual(
+          [primary, store.record.timeline, [...entitled.keys()]],
+          ['pg01', timeline, ['pg01']],
+        );
+        await refuses(promotedTo(timeline), /nothing was lost/);
+      }
+    });
+
+    it('lets the members on other timelines keep the commits that it lacks', async () => {
+      for (const timeline of [4, 5, 6, 7]) {
+        store.put({ ...healthy, unproven: [{ first: 1, last: 1 }] });
+        await adopt({ ...options, ...promotedTo(timeline) }, never);
+        for (const other of [1, 5, 6]) assert.notEqual(timelineInDoubt(store.record, other, true), undefined);
+        const afterFailover = { ...store.record, timeline: store.record.highest + 1 };
+        assert.equal(timelineInDoubt(afterFailover, timeline, true), undefined);
+      }
+    });
+
+    it('refuses while another member runs as a primary, and with Pacemaker', async () => {
+      store.put(healthy);
+      await refuses({ ...promotedTo(6), isNative: false }, /nothing was lost/);
+      manager.topology = {
+        ...manager.topology,
+        members: [member('pg01'), member('pg02', { role: 'primary' })],
+      };
+      await refuses(promotedTo(6), /are down: pg02\./);
+      assert.deepEqual(store.record, healthy);
+    });
   });
 
   it('refuses if NODE is not the local node, if its data directory belongs to another cluster, or if there is no quorum', async () => {

@@ -1,3 +1,5 @@
+import { stat } from 'node:fs/promises';
+import { join } from 'node:path';
 import { adopt, type AdoptedData } from '../../member/adopt.js';
 import { viewOf } from '../../member/view/topology.js';
 import { createDefaultManager } from '../../managers/registry.js';
@@ -10,6 +12,7 @@ import { readControlFile } from '../../adapters/postgres/data/control-file.js';
 import { listens } from '../../util/net/listens.js';
 import { LocalPostgres } from '../../adapters/postgres/client/postgres.js';
 import { seenRecord } from '../../adapters/postgres/replication/seen-record.js';
+import { ifExists } from '../../util/files/if-exists.js';
 import { requireKnownFormat } from '../../util/files/state-format.js';
 import type { Command } from '../context.js';
 import { postgresOptions } from '../../daemons/local-postgres.js';
@@ -102,7 +105,14 @@ async function ownData(
   const postgres = new LocalPostgres(postgresOptions(config, await postgresTls(config)));
   try {
     const probe = await postgres.probe(signal);
-    return { system, timeline: Math.max(timeline, probe.timeline), position, state };
+    const isPromotedByHand = (await ifExists(stat(join(directory, 'standby.signal')))) === undefined;
+    return {
+      system,
+      timeline: Math.max(timeline, probe.timeline),
+      position,
+      state,
+      ...(isPromotedByHand && { isPromotedByHand }),
+    };
   } finally {
     postgres.close();
   }

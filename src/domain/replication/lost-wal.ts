@@ -28,6 +28,23 @@ export function unprovenAfter(
 }
 
 /**
+ * The record for a primary that was promoted by hand. Nothing proves that it had every acknowledged commit, so a member
+ * on another timeline counts its commits before a rewind.
+ */
+export function withUnprovenPromotion(record: Entitlement, old: Entitlement | undefined): Entitlement {
+  const { timeline, highest } = record;
+  const others = [
+    { first: Math.min(old?.timeline ?? 1, timeline - 1), last: timeline - 1 },
+    { first: timeline + 1, last: highest },
+  ].filter(({ first, last }) => first >= 1 && first <= last);
+  return {
+    ...record,
+    tails: old?.tails,
+    unproven: [...(old?.unproven ?? []), ...others].slice(-MOST_RANGES),
+  };
+}
+
+/**
  * The record's `tails` after a promotion to `timeline`. Damage can look like half a record, and the standby may have
  * confirmed all that it had received. So each member checks the tail against its own WAL before it is rewound.
  */

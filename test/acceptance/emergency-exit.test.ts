@@ -163,6 +163,7 @@ describe('docs/emergency-exit.md on installed hosts', () => {
     await hosts.check(lost, 'until pg_isready; do sleep 0.2; done', patient);
     assert.equal(await direct(hosts, lost, 'select pg_is_in_recovery()'), 't');
     await asRoot(lost, stopPgcm);
+    await asPostgres(lost, stopOthers);
     await wayBack(sync, databaseHosts);
     await untilStatus(hosts, 'app1', new RegExp(`pgcm keeps the data of ${lost}`));
     await rejoin(hosts, [lost]);

@@ -6,6 +6,8 @@ import { cacheRoot, makePrivate } from './paths.js';
 
 /** These programs come from conda-forge when Debian does not have the required version. */
 const packages = {
+  'minio-client': { name: 'MinIO Client', mountedAt: () => '/opt/minio-client' },
+  'minio-server': { name: 'MinIO', mountedAt: () => '/opt/minio-server' },
   nodejs: { name: 'Node.js', mountedAt: () => '/opt/node' },
   postgresql: { name: 'PostgreSQL', mountedAt: (version: string) => `/usr/lib/postgresql/${version}` },
   seaweedfs: { name: 'SeaweedFS', mountedAt: () => '/opt/seaweedfs' },

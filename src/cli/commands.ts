@@ -283,6 +283,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       'This command is only for clusters in which pgcm runs PostgreSQL: with cluster-manager = "native", ' +
         "or with pgcm's own resource agent. To promote a member, pgcm needs a valid entitlement record in etcd. Use this command " +
         'if the record is missing, belongs to another cluster, or is outdated (a member has already seen a newer one). ' +
+        'In a native cluster, also use it on a primary that you have promoted by hand: see docs/emergency-exit.md. ' +
         'Choose the member that should be the primary (NODE), and run `pgcm adopt NODE` on that member. The command creates a new record in which only NODE may be promoted, ' +
         'and prints what it found and wrote.',
       'NODE should be the most recent primary or its synchronous standby. Commits that NODE does not have are lost.',

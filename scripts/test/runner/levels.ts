@@ -20,7 +20,7 @@ const tooLong = oneOf(
 
 /** The slow files about other versions and other people's products. */
 const integrations = oneOf(
-  'acceptance: (ansible|azure|containers|drivers|extensions|move-in)',
+  'acceptance: (ansible|azure|break-in|containers|drivers|extensions|move-in)',
   'acceptance: (bad-pgbouncer|debian-upgrade|newest)',
   'contract: (object-storage|pgbouncer-backport)',
 );

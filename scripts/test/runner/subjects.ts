@@ -113,7 +113,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'backups',
     [
-      'azure|backups|extensions|object-storage|disk-layouts|restore-(safety|settings)|native-(archive|backup.*|from-backup|follower.*|refresh|restore)|second-site|clone-jobs',
+      'azure|backups|break-in|extensions|object-storage|disk-layouts|restore-(safety|settings)|native-(archive|backup.*|from-backup|follower.*|refresh|restore)|second-site|clone-jobs',
       'server-(archive-.*|own-archive|first-rules)',
     ],
     src(
@@ -145,7 +145,7 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'recovery',
-    ['recover|recovery-wal|lost-hosts|journey-disaster'],
+    ['recover|recovery-wal|emergency-exit|lost-hosts|journey-disaster'],
     src('operations/recovery/ cli/recovery/ domain/replication/recovery'),
     below('src/daemons', 'recovery-contact proxy/recovery supervise/recovery supervise/lost-host'),
   ),

@@ -56,7 +56,7 @@ const json = z.object({
   }),
   unproven: z.array(range).readonly().optional().meta({
     description:
-      'The last promotions of members that had restarted, and so may have lost WAL. Data of these timelines is not rewound if it has commits that the primary lacks. Omitted if there is none.',
+      'The last promotions of members that may have lacked WAL, because they had restarted or were promoted by hand. Data of these timelines is not rewound if it has commits that the primary lacks. Omitted if there is none.',
   }),
   tails: z
     .array(

@@ -69,7 +69,8 @@ describe('the table of findings', () => {
   it('matches docs/reference/findings.md', () => {
     const page = textOf('docs/reference/findings.md');
     assert.ok(page === withFindingWeights(page), 'run `node scripts/update-docs.mjs`');
-    assert.throws(() => withFindingWeights(page.replace(/^\| `member-down.*/m, '')), /needs a row/);
+    for (const kind of Object.keys(findingKinds))
+      assert.equal(page.split(`\n| \`${kind}\` |`).length, 2, kind);
   });
 
   it('gives each problem an alert, or the reason for none', () => {

@@ -28,6 +28,7 @@ describe('the public surface', () => {
       '760b59e1.txt',
       'b157aa02.txt',
       '07611097.txt',
+      '6dff7cde.txt',
     ])
       assert.ok(releases.includes(release), release);
   });

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { adopt, type AdoptOptions } from '../../src/member/adopt.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
-import { timelineInDoubt } from '../../src/domain/replication/lost-wal.js';
+import { lineageOf, OPEN_END, passedAt, type Lineage } from '../../src/domain/replication/ancestry.js';
+import { tailsAfter, timelineInDoubt, unprovenAfter } from '../../src/domain/replication/lost-wal.js';
 import { hasCode, PgcmError } from '../../src/domain/errors.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
 import { FakeManager, member } from '../fakes/manager.js';
@@ -138,8 +139,35 @@ describe('pgcm adopt', () => {
         store.put({ ...healthy, unproven: [{ first: 1, last: 1 }] });
         await adopt({ ...options, ...promotedTo(timeline) }, never);
         for (const other of [1, 5, 6]) assert.notEqual(timelineInDoubt(store.record, other, true), undefined);
-        const afterFailover = { ...store.record, timeline: store.record.highest + 1 };
-        assert.equal(timelineInDoubt(afterFailover, timeline, true), undefined);
+      }
+    });
+
+    it('counts the commits of such a member to the end of its WAL, also after a later promotion', async () => {
+      const lineage = (own: number): Lineage => lineageOf([{ timeline: 1, position: 100n }], own);
+      // A restore or an earlier adoption makes the timelines jump, and a stale member knows nothing of that.
+      for (const old of [{ ...healthy, timeline: 18, highest: 18 }, undefined]) {
+        store = new FakeEntitlements();
+        if (old !== undefined) store.put(old);
+        await adopt({ ...options, store, ...promotedTo(2) }, never);
+        const { record } = store;
+        const timeline = record.highest + 1;
+        const later = {
+          ...record,
+          timeline,
+          unproven: unprovenAfter(record, { member: 'pg01', timeline, isProven: false }),
+          tails: tailsAfter(record, timeline, { fork: 200n, received: 300n }),
+        };
+        for (const one of [record, later])
+          assert.equal(passedAt(lineage(18), timelineInDoubt(one, 18, true) ?? 1), OPEN_END);
+      }
+    });
+
+    it('keeps doubting its own timeline after a switchover only if another primary may have had that number', async () => {
+      for (const [timeline, expected] of [[4, 4], [5, 5], [6], [7]] as const) {
+        store.put(healthy);
+        await adopt({ ...options, ...promotedTo(timeline) }, never);
+        const afterSwitchover = { ...store.record, timeline: store.record.highest + 1 };
+        assert.equal(timelineInDoubt(afterSwitchover, timeline, true), expected);
       }
     });
 

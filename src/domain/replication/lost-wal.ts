@@ -33,15 +33,13 @@ export function unprovenAfter(
  */
 export function withUnprovenPromotion(record: Entitlement, old: Entitlement | undefined): Entitlement {
   const { timeline, highest } = record;
-  const others = [
-    { first: Math.min(old?.timeline ?? 1, timeline - 1), last: timeline - 1 },
-    { first: timeline + 1, last: highest },
-  ].filter(({ first, last }) => first >= 1 && first <= last);
-  return {
-    ...record,
-    tails: old?.tails,
-    unproven: [...(old?.unproven ?? []), ...others].slice(-MOST_RANGES),
-  };
+  // A stale member knows nothing of later promotions, so it may have taken the number of another primary's timeline.
+  const isUnique = old !== undefined && old.timeline < timeline;
+  // Only commits up to the first timeline of a range are counted, and any of these may have had a confirmed primary.
+  const unproven: TimelineRange[] = [];
+  for (let one = highest; one >= 1 && unproven.length < MOST_RANGES; one -= 1)
+    if (one !== timeline || !isUnique) unproven.unshift({ first: one, last: one });
+  return { ...record, unproven };
 }
 
 /**
@@ -79,9 +77,13 @@ export function timelineInDoubt(
   // A primary sends only what it has flushed.
   if (own === timeline) return hasDiverged ? own : undefined;
   const tail = isTailChecked ? undefined : tailOn(record, own);
-  if (tail !== undefined) return tail.first;
-  const isForgotten = unproven.length >= MOST_RANGES && unproven.every(({ first }) => own < first);
-  return isForgotten ? own : unproven.findLast(({ first, last }) => first <= own && own <= last)?.first;
+  if (unproven.length >= MOST_RANGES && unproven.every(({ first }) => own < first)) return own;
+  // Ranges overlap after a promotion by hand. The latest timeline counts the most commits.
+  const ranges = [
+    ...unproven.filter(({ first, last }) => first <= own && own <= last),
+    ...(tail ? [tail] : []),
+  ];
+  return ranges.length === 0 ? undefined : Math.max(...ranges.map(({ first }) => first));
 }
 
 export const adviceForKept = (member: string): string =>

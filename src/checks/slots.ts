@@ -15,6 +15,10 @@ const isStandby = ({ inspection }: NodeFacts): boolean => valueOf(inspection)?.p
 
 const dropAdvice = (name: string): string => `run there: SELECT pg_drop_replication_slot('${name}')`;
 
+/** Without the list of members, pgcm's own slots look like those of other programs. */
+const mayBeOwn = (node: NodeFacts, { coordination }: Facts): boolean =>
+  checkupOf(node)?.runsPostgres === true && coordination.kind === 'failure';
+
 /** The slots of this member that keep much WAL, or hold back VACUUM. */
 export function slotFindings(node: NodeFacts, facts: Facts): readonly Finding[] {
   return (checkupOf(node)?.server?.slots ?? []).flatMap((slot) => harmOf(slot, node, facts) ?? []);
@@ -54,6 +58,8 @@ function harmOf(slot: Slot, node: NodeFacts, facts: Facts): Finding | undefined 
     );
   if (synced)
     return found(`the copy of the failover slot ${name}`, 'check the receiver of this slot on the primary');
+  if (mayBeOwn(node, facts))
+    return found(`the replication slot ${name}`, 'repair etcd first: a member may need this slot');
   const wayOut = isStandby(node)
     ? `if its receiver uses the primary now or is gone for good, ${dropAdvice(name)}`
     : `start its receiver; if that is gone for good, ${dropAdvice(name)}`;
@@ -69,6 +75,7 @@ export function leftSlotFindings(facts: Facts): readonly Finding[] {
     .filter(
       (node) => isStandby(node) && node !== primaryNode(facts) && checkupOf(node)?.runsPostgres === true,
     )
+    .filter((node) => !mayBeOwn(node, facts))
     .flatMap((node) =>
       (checkupOf(node)?.server?.slots ?? [])
         .filter(({ name, active, synced }) => !active && !synced && ownerOf(name, facts) === undefined)

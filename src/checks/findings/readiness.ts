@@ -86,7 +86,7 @@ function whySilent({ senders }: PostgresInspection): string | undefined {
 export function successorFindings(facts: Facts): readonly Finding[] {
   const topology = topologyOf(facts);
   if (topology?.quorum !== true || topology.primary.kind !== 'one') return [];
-  if (switchoverTarget(topology) !== undefined) return [];
+  if (switchoverTarget(topology) !== undefined || mayReplaceSilentPrimary(facts)) return [];
   if (topology.members.length === 1) {
     const text = 'the primary is the only member, so no standby could take over';
     return [
@@ -104,6 +104,16 @@ export function successorFindings(facts: Facts): readonly Finding[] {
   return [
     finding('no-sync-standby', '', 'no standby may be promoted, so a failover would not work now', wayOut),
   ];
+}
+
+/** A frozen primary ends every stream, so no standby looks synchronous. The entitled ones can be promoted all the same. */
+function mayReplaceSilentPrimary(facts: Facts): boolean {
+  const [primary, reading] = [primaryNode(facts), valueOf(facts.entitlement)];
+  if (primary === undefined || reading?.kind !== 'record') return false;
+  if (valueOf(primary.inspection)?.postgres !== undefined) return false;
+  return (topologyOf(facts)?.members ?? []).some(
+    ({ name, online, role }) => online && role === 'standby' && reading.record.entitled.has(name),
+  );
 }
 
 /** Shows PostgreSQL's own error for each member on which it has died or does not start. */

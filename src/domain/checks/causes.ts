@@ -25,7 +25,7 @@ export function seemsLost(subject: string, findings: readonly Finding[]): boolea
   );
 }
 
-/** Puts each finding under its cause, and drops none. The order of the causes stays. */
+/** Puts each finding under its cause, and drops none. The order of the causes stays, except for `no-sync-standby`. */
 export function causesOf<F extends Finding>(findings: readonly F[]): readonly Cause<F>[] {
   const kinds = new Set(findings.flatMap(({ kind }) => rowOf(kind).follows ?? []));
   const possible = findings.filter(({ kind, weight }) => kinds.has(kind) && weight !== 'notice');
@@ -38,10 +38,24 @@ export function causesOf<F extends Finding>(findings: readonly F[]): readonly Ca
   };
   const roots = new Map(findings.map((one) => [one, rootOf(one)]));
   const following = findings.filter((one) => roots.get(one) !== one);
-  return alike(findings.filter((one) => roots.get(one) === one)).map((cause) => ({
+  const causes = alike(findings.filter((one) => roots.get(one) === one)).map((cause) => ({
     ...cause,
     consequences: alike(following.filter((one) => cause.all.includes(roots.get(one) ?? one))),
   }));
+  return withStandbysFirst(causes);
+}
+
+const UNUSABLE_STANDBY: readonly string[] = ['member-down', 'unfit', 'replay-blocked'];
+
+/** `no-sync-standby` only sums up what is wrong with the standbys, so it comes after that. */
+function withStandbysFirst<F extends Finding>(causes: readonly Cause<F>[]): readonly Cause<F>[] {
+  const explains = ({ first, consequences }: Cause<F>): boolean =>
+    [first, ...consequences.map((one) => one.first)].some(
+      ({ kind, weight }) => weight !== 'notice' && UNUSABLE_STANDBY.includes(kind),
+    );
+  const end = causes.map(explains).lastIndexOf(true) + 1;
+  const sums = causes.slice(0, end).filter(({ first }) => first.kind === 'no-sync-standby');
+  return [...causes.slice(0, end).filter((one) => !sums.includes(one)), ...sums, ...causes.slice(end)];
 }
 
 function alike<F extends Finding>(findings: readonly F[]): readonly AlikeFindings<F>[] {

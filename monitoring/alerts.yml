@@ -19,13 +19,14 @@ groups:
           summary: 'Two nodes of {{ $labels.job }} say that they are the primary. Run `pgcm status`.'
           runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#two-primaries
 
+      # A busy standby also fails this check, if it exceeds max-replica-lag. pgcm status knows whether that matters.
       - alert: PgcmNoSyncStandby
-        expr: sum by (job) (pgcm_check_ok{check="sync"}) < 1
+        expr: sum by (job) (pgcm_check_ok{check="sync"}) < 1 unless min by (job) (pgcm_cluster_well) == 1
         for: 2m
         labels: { severity: critical }
         annotations:
           summary: 'No standby of {{ $labels.job }} is ready to become the primary. `pgcm status` shows the reason.'
-          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#a-member-does-not-work
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#a-failover-might-not-work
 
       - alert: PgcmMemberDown
         expr: pgcm_postgres_up == 0 or pgcm_replica_receiving == 0
@@ -33,7 +34,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }}: PostgreSQL is down, or receives no WAL. `pgcm status` shows the reason.'
-          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#a-member-does-not-work
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#a-standby-is-down
 
       # The address of the primary has changed more often than switchovers have moved it.
       - alert: PgcmFailover
@@ -119,7 +120,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }}: the {{ $labels.disk }} disk is nearly full.'
-          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#wal-fills-the-disk
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#a-disk-is-nearly-full
 
       - alert: PgcmDiskBad
         expr: pgcm_disk_faulty == 1 or pgcm_disk_write_seconds > 0.5
@@ -127,7 +128,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }}: the disk of {{ $labels.path }} hangs, fails or is very slow. Run `pgcm status`.'
-          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#a-failover-might-not-work
+          runbook_url: file:///usr/share/doc/pgcm/docs/disks.md#a-disk-is-slow-hangs-or-fails
 
       - alert: PgcmArchiveBehind
         expr: pgcm_archive_failing == 1 or pgcm_archive_oldest_waiting_seconds > 300
@@ -135,7 +136,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }}: WAL does not reach the archive. Check archive_command.'
-          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#wal-fills-the-disk
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#backups-fail
 
       - alert: PgcmBackupProblem
         expr: max by (job) (pgcm_backup_problems) > 0
@@ -154,7 +155,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }}: the slot {{ $labels.slot }} keeps much WAL, or holds back VACUUM.'
-          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#wal-fills-the-disk
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#a-slot-is-behind
 
       - alert: PgcmWraparound
         expr: max by (job, of) (pgcm_id_age) >= 1e9
@@ -232,7 +233,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }}: clients wait long at the {{ $labels.endpoint }} endpoint. `pgcm status` names the cause.'
-          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#no-connection-is-free
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#clients-wait-for-a-pool
 
       # The verdict of pgcm status. The severity comes with each kind of finding: see docs/reference/findings.md.
       - alert: PgcmFinding
@@ -240,7 +241,7 @@ groups:
         for: 2m
         annotations:
           summary: '{{ $labels.job }} has the finding {{ $labels.kind }}. `pgcm status` says what to do.'
-          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#fix-a-problem
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#other-findings
 
       - alert: PgcmDown
         expr: up{job=~"pgcm.*"} == 0

@@ -58,6 +58,9 @@ const cases: readonly (readonly [alert: string | undefined, Series])[] = [
   ['PgcmNoPrimary', { 'pg01 pgcm_check_ok check=primary': 0 }],
   ['PgcmTwoPrimaries', { 'pg02 pgcm_check_ok check=primary': 1 }],
   ['PgcmNoSyncStandby', { 'pg02 pgcm_check_ok check=sync': 0 }],
+  ['PgcmNoSyncStandby', { 'pg02 pgcm_check_ok check=sync': 0, 'pg01 pgcm_cluster_well': 0 }],
+  // A busy standby exceeds max-replica-lag, but is only a moment behind.
+  [undefined, { 'pg02 pgcm_check_ok check=sync': 0, 'pg01 pgcm_cluster_well': 1 }],
   ['PgcmMemberDown', { 'pg02 pgcm_postgres_up': 0 }],
   ['PgcmMemberDown', { 'pg02 pgcm_replica_receiving': 0 }],
   ['PgcmFailover', moved],

@@ -5,6 +5,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { eventually } from '../support/eventually.js';
+import { Runbook } from '../support/runbook.js';
 import { BINARIES } from './binaries.js';
 import type { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';
@@ -120,7 +121,7 @@ describe('a primary without transaction IDs', () => {
   });
   after(() => site.remove());
 
-  it('writes again after the advised steps', async () => {
+  it('writes again after the steps of its runbook', async () => {
     const { cluster } = site;
     const primary = await cluster.primary();
     await primary.ask(`SELECT pg_create_logical_replication_slot('forgotten', 'pgoutput')`);
@@ -147,17 +148,20 @@ describe('a primary without transaction IDs', () => {
 
     const said = await statusWith(primary, /transaction IDs are used up.*slot forgotten.*vacuumdb --all/);
     assert.doesNotMatch(said, /rebuild|cannot begin a session|^All is well/);
-    await primary.ask(`SELECT pg_drop_replication_slot('forgotten')`);
-    const writes = async (): Promise<boolean> => {
-      execFileSync(join(BINARIES, 'vacuumdb'), ['-aq', '-h', primary.folder, '-U', 'postgres'], {
-        stdio: 'ignore',
-      });
-      return useIds(1).then(
-        () => true,
-        () => false,
-      );
-    };
-    await eventually(writes, { limit, every: 500 });
-    assert.doesNotMatch((await primary.pgcm('status')).stdout, /run out of transaction IDs/);
+    const book = new Runbook('Transaction IDs run out');
+    // The test already runs as the user of PostgreSQL.
+    const shell = async (command: string): Promise<string> =>
+      command === 'pgcm status'
+        ? (await primary.pgcm('status')).stdout
+        : execFileSync('sh', ['-c', command.replace('runuser -u postgres -- ', '')], {
+            env: { PATH: `${BINARIES}:/bin`, PGHOST: primary.folder, PGUSER: 'postgres' },
+            ...{ cwd: '/', encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] },
+          });
+    await book.untilExample(shell);
+    const SLOT = /unused replication slot (\w+)/;
+    for (const sign of ['unused replication slot', 'Otherwise'])
+      for (const command of await book.commandsAt(shell, sign, { SLOT })) await shell(command);
+    await book.check(shell);
+    await useIds(1);
   });
 });

@@ -1,6 +1,7 @@
 /** Reads the manual, so that tests can run the commands that it shows. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
+import { anchorOf } from '../../scripts/manual/links.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 
 /** @param page a path in the repository, such as `docs/install.md` */
@@ -27,6 +28,11 @@ export function spansIn(text: string): readonly string[] {
 
 export function headingsIn(text: string): readonly string[] {
   return [...text.replace(fenced, '').matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) => heading);
+}
+
+/** What a link may name: the headings, and each `<a id>` that keeps the anchor of a former heading. */
+export function anchorsIn(text: string): readonly string[] {
+  return [...headingsIn(text).map(anchorOf), ...(text.match(/(?<=^<a id=")[^"]+/gm) ?? [])];
 }
 
 /** The text under a heading, up to the next heading. */

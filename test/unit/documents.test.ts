@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { parse } from 'smol-toml';
 import { manualFiles } from '../../scripts/manual/files.js';
-import { anchorOf, linksIn, type Link } from '../../scripts/manual/links.js';
+import { linksIn, type Link } from '../../scripts/manual/links.js';
 import { parseCommandLine } from '../../src/cli/parse.js';
 import { usages } from '../../src/cli/usage.js';
 import { declaration, isOptionName } from '../../src/config/options.js';
@@ -12,6 +12,7 @@ import { commandNames } from '../../src/config/options/commands.js';
 import { fromFlags } from '../../src/config/sources.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import {
+  anchorsIn,
   blocksIn,
   commandsOf,
   headingsIn,
@@ -39,7 +40,7 @@ const documents = [
   ...pages,
 ];
 
-const anchorsOf = (name: string): readonly string[] => headingsIn(textOf(name)).map(anchorOf);
+const anchorsOf = (name: string): readonly string[] => anchorsIn(textOf(name));
 const linksOf = (name: string): readonly Link[] => linksIn(textOf(name), name);
 
 describe('the documentation', () => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { allMetrics, withMetricsTable } from '../../scripts/docs/metrics.js';
+import { anchorOf } from '../../scripts/manual/links.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { headingsIn, textOf } from '../support/manual.js';
 import { withFindingWeights } from '../../scripts/docs/findings.js';
@@ -31,17 +32,15 @@ describe('the documentation of the metrics', () => {
     );
   });
 
-  it('lists each alert, and each alert links to a section of the troubleshooting page', () => {
-    const anchors = headingsIn(textOf('docs/troubleshooting.md')).map((text) =>
-      text.toLowerCase().replaceAll(' ', '-'),
-    );
+  it('lists each alert, and each alert links to a section of the manual', () => {
     const rules = textOf('monitoring/alerts.yml').split('- alert: ').slice(1);
     assert.equal(document.match(/^\| \[`Pgcm/gm)?.length, rules.length);
     for (const rule of rules) {
-      const [, name = '', anchor = ''] =
-        /^(\w+)[^]*runbook_url: \S+\/troubleshooting\.md#(\S+)/.exec(rule) ?? assert.fail(rule);
-      assert.ok(anchors.includes(anchor), anchor);
-      assert.ok(document.includes(`[\`${name}\`](troubleshooting.md#${anchor})`), name);
+      const [, name = '', page = '', anchor = ''] =
+        /^(\w+)[^]*runbook_url: \S+\/docs\/(\S+)#(\S+)/.exec(rule) ?? assert.fail(rule);
+      const sections = headingsIn(textOf(`docs/${page}`)).slice(1);
+      assert.ok(sections.map(anchorOf).includes(anchor), anchor);
+      assert.ok(document.includes(`[\`${name}\`](${page}#${anchor})`), name);
     }
   });
 

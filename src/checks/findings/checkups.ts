@@ -189,7 +189,7 @@ function fullDisks(disks: readonly Disk[]): readonly Finding[] {
     if (!isBelow(LOW)) return [];
     const text = `the disk of ${path} is nearly full: ${roundedSize(free)} of ${roundedSize(size)} are free`;
     const wayOut =
-      'free some space or enlarge the disk, but never delete files in pg_wal; to see what uses it, run there: du -x';
+      'free some space or enlarge the disk, but never delete files in pg_wal; see "A disk is nearly full" in docs/troubleshooting.md';
     return [(isBelow(CRITICAL) ? finding : notice)('disk-full', '', text, wayOut)];
   });
 }

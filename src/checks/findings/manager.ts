@@ -46,7 +46,7 @@ function primary(facts: Facts): readonly Finding[] {
   if (primaries.length === 1 || found?.kind !== 'none') return [];
   const ifNative = mayServeUnseen(membersOf(facts))
     ? 'a standby still streams, so the last primary may still take writes. Ask again after 10 s. Before you promote another member, run on the last primary: systemctl restart pgcm-supervise'
-    : 'pgcm status shows what each member waits for; see "A member does not work" in docs/troubleshooting.md';
+    : 'pgcm status shows what each member waits for; see "The primary is lost" in docs/troubleshooting.md';
   const wayOut = isNative(facts)
     ? ifNative
     : 'check the status of the cluster manager to see what prevents a promotion';

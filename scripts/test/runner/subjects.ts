@@ -186,7 +186,9 @@ export const subjects: readonly Subject[] = [
   subject('manual', ['manual-site'], 'site/', 'scripts/manual/'),
   subject(
     'status',
-    ['status|native-status|(native-)?notify|mistakes(-routine)?|many-databases|http|(monitoring|web)-.*'],
+    [
+      'status|journey-runbooks|native-status|(native-)?notify|mistakes(-routine)?|many-databases|http|(monitoring|web)-.*',
+    ],
     src(
       'checks/ domain/checks/ cli/status/ cli/report/ notify/ web/ daemons/http adapters/telemetry/ member/metrics/ proxy/metrics',
     ),

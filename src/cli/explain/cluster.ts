@@ -7,7 +7,7 @@ export const clusterGroup = {
       means: 'etcd has no majority.',
       risk: 'No standby can be promoted, and no switchover works.',
       cure: 'Start the members of etcd. Only if their hosts are lost for good, begin with `pgcm recover --dry-run`.',
-      see: ['recover.md'],
+      see: ['troubleshooting.md#etcd-is-down', 'recover.md'],
     },
     'no-primary': {
       means: 'The cluster has no primary.',
@@ -52,7 +52,7 @@ export const clusterGroup = {
         'A standby that the switchover does not need is down, or keeps the old version after an upgrade.',
       risk: 'Readers may get errors, and one standby fewer can take over.',
       cure: 'Bring the standby back as the finding says.',
-      see: ['troubleshooting.md#a-member-does-not-work'],
+      see: ['troubleshooting.md#a-standby-is-down'],
     },
     'host-just-lost': {
       means: 'A host has just stopped answering, and its proxy is still registered.',

@@ -35,7 +35,7 @@ export const healthGroup = {
       means: 'PostgreSQL has died or does not start. Once it runs again, this is a note.',
       risk: 'The member is not available meanwhile.',
       cure: "Read PostgreSQL's error in the finding and in its log, and remove the cause.",
-      see: ['troubleshooting.md#a-member-does-not-work'],
+      see: ['troubleshooting.md#a-standby-is-down'],
     },
     'missing-commits': {
       means: 'A member has commits that the primary lacks, and keeps its data.',
@@ -135,7 +135,7 @@ export const healthGroup = {
         'Less than 10% are free on the disk of the data or the WAL. It is a note until less than 5% and 1 GB are free. Less than 64 MB is always too little.',
       risk: 'PostgreSQL stops when it cannot write WAL.',
       cure: 'If the archive or a slot keeps WAL, repair that. Otherwise enlarge the disk, or delete other files. Never delete files in `pg_wal`.',
-      see: ['troubleshooting.md#wal-fills-the-disk'],
+      see: ['troubleshooting.md#a-disk-is-nearly-full'],
     },
     'clients-shut-out': {
       means: 'A proxy cannot connect or log in to this member.',
@@ -190,7 +190,11 @@ export const healthGroup = {
       means: 'A voting member of etcd does not answer, has lost the others, or stores no writes.',
       risk: 'If etcd loses its majority, no failover works.',
       cure: 'Check that host, which may only be overloaded, and its etcd. If etcd cannot start there, repair it.',
-      see: ['troubleshooting.md#a-host-answers-slowly', 'recover.md#repair-one-member-of-etcd'],
+      see: [
+        'troubleshooting.md#etcd-is-down',
+        'troubleshooting.md#a-host-answers-slowly',
+        'recover.md#repair-one-member-of-etcd',
+      ],
     },
     'etcd-majority': {
       means:
@@ -242,20 +246,20 @@ export const healthGroup = {
         'The last attempt to archive a WAL file failed. Also reported while a former primary still has WAL to archive.',
       risk: 'WAL piles up on the disk, and recent commits cannot be restored.',
       cure: "PostgreSQL's log has the error of `archive_command`. Once the command works, PostgreSQL catches up. Never delete files in `pg_wal`.",
-      see: ['troubleshooting.md#wal-fills-the-disk'],
+      see: ['troubleshooting.md#backups-fail'],
     },
     'archive-slow': {
       means: 'A WAL file has waited 15 s for the archive, or 8 files wait.',
       risk: 'WAL piles up, and the newest commits cannot be restored yet.',
       cure: 'Wait. If it lasts, check the speed of the archive and of its network.',
-      see: ['troubleshooting.md#wal-fills-the-disk'],
+      see: ['troubleshooting.md#backups-fail'],
     },
     slot: {
       means:
         "A replication slot keeps more WAL than `max_wal_size`, or has held back VACUUM for 100,000 transactions (10 million if it is in use). pgcm's unused slot for a member counts only while that member does not stream.",
       risk: 'The disk can fill, and tables grow.',
       cure: "Start the standby or the program that uses it. Drop it only if it is no member's, and nobody needs it.",
-      see: ['troubleshooting.md#wal-fills-the-disk'],
+      see: ['troubleshooting.md#a-slot-is-behind'],
     },
     'huge-pages': {
       means: 'PostgreSQL has 8 GB of `shared_buffers` or more, and got no huge pages.',

@@ -59,7 +59,7 @@ export const nodesGroup = {
       means: 'At least one request to etcd got no answer.',
       risk: 'The status is incomplete. If etcd is down, no failover works.',
       cure: 'Check that etcd runs, and that this host reaches it.',
-      see: ['troubleshooting.md#a-host-answers-slowly'],
+      see: ['troubleshooting.md#etcd-is-down', 'troubleshooting.md#a-host-answers-slowly'],
     },
     'no-route': {
       means: "etcd does not have the primary's address.",

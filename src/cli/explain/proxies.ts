@@ -137,7 +137,7 @@ export const proxiesGroup = {
       means: 'Clients have waited 10 s for a pool.',
       risk: 'The application hangs, although the primary works.',
       cure: 'The finding names the oldest blocker, and the statement that ends it. That rolls back its transaction.',
-      see: ['connect.md#when-clients-wait-for-a-pool'],
+      see: ['troubleshooting.md#clients-wait-for-a-pool', 'connect.md#when-clients-wait-for-a-pool'],
     },
     'unread-proxy': {
       means: 'pgcm cannot parse the entry that this proxy has written to etcd.',

@@ -8,13 +8,13 @@ export const replicationGroup = {
         'No standby is guaranteed to have every acknowledged commit. This is normal for about a second after a promotion, and `pgcm failover` waits up to 5 s.',
       risk: 'If the primary is lost now, no standby can safely take over.',
       cure: 'Start a standby. If one streams, look at `pg_stat_replication` and `synchronous_standby_names` on the primary.',
-      see: ['troubleshooting.md#a-member-does-not-work'],
+      see: ['troubleshooting.md#a-failover-might-not-work'],
     },
     'member-down': {
       means: 'A member is offline or stopped, or receives no WAL.',
       risk: 'It cannot take over, and the primary keeps WAL for it.',
       cure: 'Start its host and `pgcm-supervise`. If they run, `pgcm status` shows what the member waits for.',
-      see: ['troubleshooting.md#a-member-does-not-work'],
+      see: ['troubleshooting.md#a-standby-is-down'],
     },
     'two-writers': {
       means: 'PostgreSQL runs as a primary on two members.',

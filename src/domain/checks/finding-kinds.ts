@@ -121,7 +121,7 @@ export const findingKinds = {
   'etcd-alarm': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'failover' },
   'etcd-member-down': { status: 'problem', alert: 'warning', harms: 'spare', follows: [HOST, ETCD], planned: true },
   'etcd-majority': { status: 'problem', alert: 'warning', harms: 'failover' },
-  'etcd-unreached': { status: 'needed', alert: 'critical' },
+  'etcd-unreached': { status: 'needed', alert: 'critical', follows: [ETCD] },
   'etcd-link': { status: 'problem', alert: 'warning' },
   unreadable: { status: 'unknown', alert: 'warning' },
   'no-route': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'clients', follows: [PRIMARY] },

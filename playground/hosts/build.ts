@@ -12,7 +12,7 @@ const recipe = 1;
 /** The playground's hosts can install these packages and their dependencies without network access. */
 const packages = [
   ...['postgresql', 'pgbouncer', 'etcd-server', 'etcd-client', 'openssl', 'keepalived', 'lintian'],
-  ...['pgbackrest', 'bubblewrap', 'nftables'],
+  ...['pgbackrest', 'bubblewrap', 'nftables', 'awscli', 'rclone'],
   ...packagesForLocalNode(),
 ];
 

@@ -109,6 +109,13 @@ describe('backups in a bucket with versions', () => {
   it('get new versions between two backups only where the short lifecycle rule applies', async () => {
     const [, prefix = assert.fail('no rule lasts one day')] =
       /"Prefix": "([^"]+)"},\s+"NoncurrentVersionExpiration": {"NoncurrentDays": 1}/.exec(lifecycle) ?? [];
+    // The primary rewrites this record once, after its first look for missing libraries and locales.
+    const config = '/var/lib/pgcm/pgbackrest.conf';
+    const site = `PGBACKREST_CIPHER_PASS=$(sed -n 's/^repo1-cipher-pass=//p' ${config}) pgbackrest --config=${config} repo-get pgcm-site.json`;
+    await eventually(async () => (await on(OLD, site)).includes('"missingFiles"'), {
+      limit: 120_000,
+      every: 1_000,
+    });
     const known = new Set((await versions()).map(({ VersionId }) => VersionId));
     let rewritten: readonly string[] = [];
     const hasTwoRewrites = async (): Promise<boolean> => {

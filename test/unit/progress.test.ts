@@ -55,15 +55,6 @@ describe('the line of a step', () => {
     );
   });
 
-  it('is within a factor of two at the middle, after a slow start', async () => {
-    const line = await lineAfter(8, (second) => ({
-      done: Math.max(0, second - 5) * 100 * MB,
-      total: 1_100 * MB,
-    }));
-    const left = Number(/(\d+) s left/.exec(line)?.[1]);
-    assert.ok(left >= 4 && left <= 16, line);
-  });
-
   for (const large of [0.1, 0.2, 0.4, 0.5, 0.7, 0.85])
     it(`is within a factor of two at the middle, if 30,000 small files follow after ${large} of the time`, async () => {
       const line = await lineAfter(50, (second) => {

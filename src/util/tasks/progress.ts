@@ -74,12 +74,13 @@ export class Meter {
     // A new attempt counts from its own start.
     if (work < before) this.#samples = [];
     const last = this.#samples.at(-1);
-    const isNew = last === undefined || at - last.at > this.elapsed / 100;
+    const isNew = last === undefined || (work > last.work && at - last.at >= this.elapsed / 100);
     if (isNew) this.#samples.push({ at, bytes: amount.done, work });
-    // A step often starts slowly, so the last half of its time gives the rate. Files that are sorted by size get ever
-    // smaller, so for them only the last third does.
-    const window = this.elapsed / (amount.files === undefined ? 2 : 3);
-    while (this.#samples.length > 2 && at - (this.#samples[1]?.at ?? at) >= window) this.#samples.shift();
+    // Files that are sorted by size get ever smaller, so only the last third of the time tells the pace. In any other
+    // order, slow and quick stretches alternate, and the average is the better guess.
+    if (amount.files !== undefined)
+      while (this.#samples.length > 2 && at - (this.#samples[1]?.at ?? at) >= this.elapsed / 3)
+        this.#samples.shift();
     // A total may grow, and a step that still runs is not complete.
     const share = work / Math.max(1, workOf(amount, 'total'));
     if (amount.total !== undefined)

@@ -32,6 +32,7 @@ describe('a report hides', () => {
     "restore_command 'fetch hunter2 %f'",
     '"archive_command" = "push hunter2"',
     'LOG:  parameter "archive_command" changed to "push hunter2"',
+    'LOG:  parameter "myapp.api_password" changed to "hunter2"',
     'DETAIL:  The failed archive command was: push hunter2',
     'AWS_SECRET_ACCESS_KEY=hunter2 wal-g',
     'COMMAND=/usr/bin/pgcm join pg01 --token hunter2',

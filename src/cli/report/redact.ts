@@ -11,7 +11,7 @@ const PATTERNS: readonly RegExp[] = [
   /()SCRAM-SHA-256\$[^\s"']+/g,
   /()\bmd5[0-9a-f]{32}\b/g,
   /(:\/\/[^\s/:@]*:)[^\s/]*(?=@)/g,
-  /((?:passw(?:or)?d|passphrase|secrets?|token|[_.-]key|credentials?)\\?["']?[ \t]*[=:][ \t]*)\S.*/gi,
+  /((?:passw(?:or)?d|passphrase|secrets?|token|[_.-]key|credentials?)\\?["']?[ \t]*(?:[=:]|changed to )[ \t]*)\S.*/gi,
   /(\bpassword[ \t]+)(?:E|U&)?['$].*/gi,
   /(--(?:[a-z-]*password|[a-z-]*token)[ \t]+|\bBearer[ \t]+)\S.*/gi,
   // Shell commands often carry the credentials of a storage service.

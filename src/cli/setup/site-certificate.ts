@@ -39,7 +39,11 @@ export async function setSiteCertificate({
   const steps =
     config.remove && flags?.has('remove') === true
       ? [removal(system, signal)]
-      : await siteCertificateSteps(config, system, signal);
+      : await siteCertificateSteps(config, system, signal).catch(async (error: unknown) => {
+          // If these are the files of a renewal, pgcm status must not wait for the timer to say that it has failed.
+          if (!config['dry-run']) await updateReport(system);
+          throw error;
+        });
   if (steps.length === 0)
     throw new PgcmError(
       'usage',
@@ -91,7 +95,7 @@ const namesOf = (one: X509Certificate | undefined): readonly string[] =>
 
 function removal(system: System, signal: AbortSignal): Step {
   return {
-    what: "show clients the certificate in PgBouncer's template, for which your CA no longer counts",
+    what: "show clients pgcm's own certificate, or any other in PgBouncer's template. They must then trust its CA",
     run: async () => {
       await store(system, undefined);
       await untilShown(system, undefined, signal);

@@ -79,7 +79,7 @@ function whyUnused(part: FilePart, path: string, isFirst: boolean): string {
       : place.byte > 1
         ? `tail -c +${place.byte} ${file} | ${convert}`
         : `${convert} -in ${file}`;
-  return `the data ${where} is PKCS #12 (.pfx), and pgcm cannot ask for its passphrase. To write its key and all its certificates into one file, run: ${command}`;
+  return `the data ${where} is PKCS #12 (.pfx), and pgcm cannot ask for its passphrase. To write one file that serves as both the certificate and the key, run: ${command}`;
 }
 
 /**

@@ -200,7 +200,7 @@ async function requireRight(
   throw new PgcmError(
     'refused',
     `root does not ${verb} ${path} on ${hostname()}, because the user ${user} ${role}, and may not ${verb} ${real}. ` +
-      'If you did not arrange this, find out who did. Otherwise, give the user that right',
+      'If you did not arrange this, find out who did. Otherwise, name the real path instead of a link, or choose a path that is open to this user',
   );
 }
 

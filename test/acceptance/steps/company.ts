@@ -103,6 +103,10 @@ async function underLoad(hosts: Hosts, errors: 'none' | 'allowed', work: () => P
 export function renew(hosts: Hosts): Promise<void> {
   return underLoad(hosts, 'none', async () => {
     await switchOver(hosts, 'pg01');
+    const brainpool = issue('unusable').replace('rsa:2048', 'ec -pkeyopt ec_paramgen_curve:brainpoolP256r1');
+    await hosts.check('app1', brainpool);
+    await fails(hosts, 'pg01', 'pgcm certificates clients', /trial handshake/);
+    await fails(hosts, 'pg01', 'pgcm status', /trial\s+handshake/);
     await hosts.check('app1', issue('second'));
     for (const host of MEMBERS) {
       await hosts.check(host, 'pgcm certificates clients && pgcm renew --force', patient);

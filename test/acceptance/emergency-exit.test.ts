@@ -141,6 +141,8 @@ describe('docs/emergency-exit.md on installed hosts', () => {
     const other = databaseHosts.find((name) => name !== primary) ?? assert.fail();
     await Promise.all([hosts.reboot(primary), hosts.reboot(other)]);
     await asPostgres(primary, restart);
+    // After a failed login, PgBouncer refuses clients for server_login_retry.
+    assert.equal(await untilWritten(hosts), readmeHosts[primary]);
     await writers.untilAllWrite();
     assert.equal((await hosts.run(other, 'pg_isready')).status, 2);
     await wayBack(primary, databaseHosts);

@@ -1,4 +1,5 @@
-# Installs pgcm, creates a cluster, and adds each host of the inventory that is not yet in it. See docs/ansible.md.
+# Installs pgcm, creates a cluster, adds each host of the inventory that is not yet in it, and applies the settings and
+# rules. See docs/ansible.md.
 - name: Install pgcm
   hosts: pgcm_database:pgcm_witness:pgcm_app
   become: true
@@ -141,6 +142,68 @@
           ansible.builtin.file:
             path: /run/pgcm-token
             state: absent
+
+- name: Apply the settings and rules
+  hosts: pgcm_database
+  become: true
+  gather_facts: false
+  run_once: true
+  vars:
+    present: '{{ pgcm_spec.stdout | from_json }}'
+    own: [sync-mode, sync-standbys, silence-timeout]
+    # pgcm config edit removes what its file lacks, such as the sizes that pgcm init has chosen. So the file begins as
+    # the present state. A string, a number or a boolean in JSON is also valid TOML.
+    manifest: |
+      {% set values = dict(present.settings) %}
+      {% set _ = values.update({
+           'sync-mode': present.get('sync_mode'),
+           'sync-standbys': present.get('sync_standbys'),
+           'silence-timeout': present.silence_timeout_ms ~ 'ms' if 'silence_timeout_ms' in present else none}) %}
+      {% for name, value in (pgcm_settings | default({}, true)).items() %}
+      {% set _ = values.update({name | lower: value}) %}
+      {% endfor %}
+      hba = {{ pgcm_hba | default(present.hba) | to_json(ensure_ascii=false) }}
+      {% for name, value in values.items() if value is not none %}
+      {{ '' if name in own else 'settings.' }}{{ name | to_json }} = {{ value | to_json(ensure_ascii=false) }}
+      {% endfor %}
+      {% for member in present.members %}
+      [members.{{ member.name | to_json }}]
+      {% for name in ['priority', 'zone', 'readers'] %}
+      {{ name }} = {{ member[name] | to_json(ensure_ascii=false) }}
+      {% endfor %}
+      {% for name, value in member.settings.items() %}
+      settings.{{ name | to_json }} = {{ value | to_json(ensure_ascii=false) }}
+      {% endfor %}
+      {% endfor %}
+  tasks:
+    - name: Apply pgcm_settings and pgcm_hba
+      # In check mode, there may be no cluster yet.
+      when: (pgcm_settings is defined or pgcm_hba is defined) and (pgcm_joined.stat.exists or not ansible_check_mode)
+      block:
+        - name: Read the present settings and rules
+          ansible.builtin.command: pgcm config list --json
+          register: pgcm_spec
+          changed_when: false
+          check_mode: false
+
+        - name: Let every member validate the new ones
+          ansible.builtin.command:
+            cmd: pgcm config edit /dev/stdin --dry-run
+            stdin: '{{ manifest }}'
+          register: pgcm_plan
+          changed_when: "'This changes nothing.' not in pgcm_plan.stdout_lines"
+          check_mode: false
+
+        - name: Show the difference
+          ansible.builtin.debug:
+            msg: '{{ pgcm_plan.stdout_lines + pgcm_plan.stderr_lines }}'
+          when: pgcm_plan is changed
+
+        - name: Store them
+          ansible.builtin.command:
+            cmd: pgcm config edit /dev/stdin
+            stdin: '{{ manifest }}'
+          when: pgcm_plan is changed
 
 - name: Check the cluster
   hosts: pgcm_database

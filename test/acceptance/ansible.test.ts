@@ -14,6 +14,7 @@ import { Publisher } from './publisher.js';
 const names = Object.keys(readmeHosts) as ReadmeHost[];
 const patient = { timeoutMs: 600_000 };
 const [playbook = ''] = commandsOf('docs/ansible.md', 'Run the playbook');
+const [manifest = ''] = blocksIn(sectionOf('docs/ansible.md', 'Settings and rules'));
 const [inventory = ''] = blocksIn(sectionOf('docs/ansible.md', 'The inventory'));
 
 /** The hosts cannot reach Debian's mirror, so `apt update` gets a list of the packages that they have downloaded. */
@@ -104,6 +105,37 @@ describe('a cluster from the playbook and the apt repository', () => {
     const earlier = await servers();
     assert.deepEqual(unchangedIn(await play()), names.toSorted());
     assert.deepEqual(await servers(), earlier);
+  });
+
+  it('gets the settings and rules of its variables, and keeps all others', async () => {
+    const list = (): Promise<string> => hosts.check('pg02', 'pgcm config list');
+    const save = (text: string): Promise<string> =>
+      hosts.check('admin', 'mkdir -p group_vars && cat >group_vars/all.yml', { input: text });
+    await hosts.check('pg01', 'pgcm member set pg03 priority=20 zone=east', patient);
+    await hosts.check('pg01', `pgcm config set --member pg03 'cluster_name=a "{{ b }}" \\ é'`, patient);
+    const earlier = await list();
+    await save(manifest);
+    assert.match(await play('--check'), /work_mem: \S+ -> 16MB[^]*rule added: hostssl shop/);
+    assert.equal(await list(), earlier);
+
+    await play();
+    const applied = await list();
+    const lost = earlier.split('\n').filter((line) => !applied.split('\n').includes(line));
+    assert.deepEqual(
+      lost.map((line) => /^(?:# )?([\w-]+)/.exec(line)?.[1]),
+      ['Revision', 'silence-timeout', 'hba', 'work_mem'],
+    );
+    assert.match(applied, /^silence-timeout = "10s"$[^]*"hostssl shop .*\n.*reject"[^]*%u@%d "$/m);
+    assert.deepEqual(unchangedIn(await play()), names.toSorted());
+    assert.equal(await list(), applied);
+
+    await save('pgcm_settings: { work_mem: 5 horses }');
+    assert.match(await play('', 2), /work_mem/);
+    await save('pgcm_settings: { Log_Lock_Waits: null, silence-timeout: null }');
+    await play();
+    assert.match(await list(), /^# silence-timeout[^]*hostssl shop/m);
+    assert.doesNotMatch(await list(), /log_lock_waits/);
+    await hosts.check('admin', 'rm -r group_vars');
   });
 
   it('gets a newer pgcm and PgBouncer from apt upgrade on all hosts at once, and no client sees an error', async () => {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import {
+  chmodSync,
   copyFileSync,
   existsSync,
   mkdirSync,
@@ -77,6 +78,16 @@ describe('starting and stopping the local PostgreSQL', () => {
     await server.start(undefined, never);
     const left = readdirSync(member.folder).filter((name) => name.startsWith('data'));
     assert.deepEqual(left, ['data']);
+  });
+
+  it('logs that pgcm cannot put back after a repair stay where they are, and PostgreSQL starts', async () => {
+    const shelter = `${member.options.dataDirectory}.pgcm-logs/files`;
+    mkdirSync(shelter, { recursive: true });
+    writeFileSync(join(shelter, 'own.log'), 'the cause');
+    chmodSync(shelter, 0);
+    await server.start(undefined, never).finally(() => chmodSync(shelter, 0o700));
+    assert.ok(postmaster() > 0);
+    assert.equal(readFileSync(join(shelter, 'own.log'), 'utf8'), 'the cause');
   });
 
   it('pgcm notices that another program has started PostgreSQL, and does not start a second PostgreSQL', async () => {

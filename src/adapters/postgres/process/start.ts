@@ -3,7 +3,8 @@ import { open, readFile, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { env, geteuid } from 'node:process';
 import { isDeepStrictEqual } from 'node:util';
-import { hasCode, PgcmError } from '../../../domain/errors.js';
+import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
+import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
 import type { Upstream } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
@@ -98,7 +99,11 @@ async function prepare(
   // pg_rewind could still change the data.
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
   await checkFolder(options);
-  await returnLogs(options);
+  // PostgreSQL does not need its old logs, so they must not keep it down. The next start tries again.
+  await returnLogs(options).catch((error: unknown) => {
+    const text = `the logs from before a repair of ${options.member} could not be put back. PostgreSQL starts without them`;
+    log.warn(events.postgresWarning, { error: describeError(error) }, text);
+  });
   await dropTornLines(dataDirectory);
   const how = await launchOf(options, log, signal);
   await forgetAcknowledgements(options);

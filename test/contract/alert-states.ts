@@ -2,6 +2,7 @@ import { expiryProblems } from '../../src/checks/certificate-ends.js';
 import { statusFindings } from '../../src/checks/findings/all.js';
 import { diskFindings } from '../../src/checks/findings/disks.js';
 import type { Facts } from '../../src/checks/observe.js';
+import { alertKinds } from '../../src/cli/explain/catalogue.js';
 import type { Checkup, Slot } from '../../src/domain/checks/checkup.js';
 import type { FindingKind } from '../../src/domain/checks/finding-kinds.js';
 import type { Finding } from '../../src/domain/checks/finding.js';
@@ -19,33 +20,11 @@ import { healthyFacts, withInspection } from '../fakes/facts.js';
 
 /** The findings with which `pgcm status` explains each alert, or why there are none. */
 export const alertFindings: Readonly<Record<string, readonly FindingKind[] | string>> = {
-  PgcmNoPrimary: ['no-primary'],
-  PgcmTwoPrimaries: ['two-primaries'],
-  PgcmNoSyncStandby: ['no-sync-standby', 'replay-lag'],
-  PgcmMemberDown: ['member-down'],
+  ...alertKinds,
   PgcmFailover: 'it reports an event',
-  PgcmProxyAstray: ['stale-proxy'],
-  PgcmConstraintLeft: ['leftover-move'],
-  PgcmHoldOver: ['no-primary'],
   PgcmPauseEndless: 'it reports an event',
   PgcmSwitchoverFailed: 'it reports an event',
   PgcmSourceSilent: 'it is about the view of one daemon',
-  PgcmCommitsBlocked: ['commits-wait', 'read-only'],
-  PgcmFailoverEndangered: ['replay-lag', 'replay-paused', 'config-error'],
-  PgcmDiskFull: ['disk-full'],
-  PgcmDiskBad: ['disk-fault', 'disk-slow'],
-  PgcmArchiveBehind: ['archive-failing', 'archive-slow'],
-  PgcmBackupProblem: ['backup'],
-  PgcmSlotBehind: ['slot'],
-  PgcmWraparound: ['wraparound', 'wraparound-stop'],
-  PgcmSettingsDiffer: ['settings-differ', 'pending-restart'],
-  PgcmCertificateExpires: ['certificate'],
-  PgcmClusterCertificateExpires: ['certificate'],
-  PgcmRestartPending: ['old-code'],
-  PgcmProgramMixed: ['mixed-program'],
-  PgcmSortOrderDiffers: ['sort-order', 'stale-indexes'],
-  PgcmConnectionsScarce: ['connections-used'],
-  PgcmClientsWait: ['clients-wait'],
   PgcmFinding: 'it is made of the findings',
   PgcmDown: 'it is about the view of Prometheus',
 };

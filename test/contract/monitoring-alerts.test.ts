@@ -163,7 +163,7 @@ describe('the alert rules', () => {
   });
 
   it('all have their findings, and states on both sides of each limit', async () => {
-    assert.deepEqual(Object.keys(alertFindings), names);
+    assert.deepEqual(Object.keys(alertFindings).toSorted(), names.toSorted());
     for (const rule of textOf('monitoring/alerts.yml').split('- alert: ').slice(1)) {
       const [, name = '', expression = ''] = /^(\w+)\s+expr:(.*?)\n {8}\w/s.exec(rule) ?? assert.fail(rule);
       const hasLimit = /[<>]=? (?![01](\s|$))\d/.test(expression);

@@ -7,7 +7,7 @@ const parts = ['lint', 'unit', 'linux', 'node', 'model', 'simulation', 'contract
 /** The parts `node` and `releases` are left out, because they only repeat these. */
 const searched = ['unit', 'linux', 'model', 'simulation', 'contract', 'acceptance'];
 
-const usage = `usage: npm test -- [ci | gate [SUBJECT] | integrations [SUBJECT] | all | changed [COMMIT] | [${parts.join('|')}]... [PATTERN]] [--shard I/N] [--fresh] [--list]`;
+const usage = `usage: npm test -- [ci | gate [SUBJECT] | integrations [SUBJECT] | all | changed [COMMIT] | [${parts.join('|')}]... [PATTERN]] [--shard I/N] [--fresh] [--once] [--list]`;
 
 /**
  * @param {readonly string[]} args
@@ -16,7 +16,9 @@ const usage = `usage: npm test -- [ci | gate [SUBJECT] | integrations [SUBJECT] 
  */
 export function parseTestArguments(args) {
   // Without the `--`, npm keeps an option for itself. So `npm test all --list` would run every test.
-  const kept = ['list', 'fresh', 'shard'].find((name) => process.env[`npm_config_${name}`] !== undefined);
+  const kept = ['list', 'fresh', 'once', 'shard'].find(
+    (name) => process.env[`npm_config_${name}`] !== undefined,
+  );
   if (kept !== undefined)
     throw new Problem([`npm has kept --${kept} for itself. Put -- before it.`, usage], 2);
   const { values, positionals } = split(args);
@@ -24,13 +26,15 @@ export function parseTestArguments(args) {
     ...choose(positionals),
     shard: values.shard === undefined ? undefined : shardOf(values.shard),
     isFresh: values.fresh === true,
+    isOnce: values.once === true,
     lists: values.list === true,
   };
 }
 
 /** @param {readonly string[]} args */
 function split(args) {
-  const options = { shard: { type: 'string' }, fresh: { type: 'boolean' }, list: { type: 'boolean' } };
+  const flag = { type: 'boolean' };
+  const options = { shard: { type: 'string' }, fresh: flag, once: flag, list: flag };
   try {
     return parseArgs({ args, options, allowPositionals: true });
   } catch (error) {

@@ -165,7 +165,8 @@ describe('the key of a result', () => {
   it('changes with any edited or new file, but not with what a run writes', () => {
     for (const file of [...Object.keys(sources), 'new'])
       assert.notEqual(keyIn(checkoutWith({ ...sources, [file]: 'x' })), keyIn(checkout), file);
-    assert.equal(keyIn(checkoutWith({ ...sources, 'dist/a.js': 'x', 'gate.log': 'x' })), keyIn(checkout));
+    const written = { 'dist/a.js': 'x', 'gate.log': 'x', '.ci/passed.txt': 'x' };
+    assert.equal(keyIn(checkoutWith({ ...sources, ...written })), keyIn(checkout));
   });
 
   it('changes with a variable that chooses cases', () => {

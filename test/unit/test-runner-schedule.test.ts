@@ -7,6 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { attemptAll } from '../../scripts/test/runner/attempts.js';
 import { Journal } from '../../scripts/test/runner/journal.js';
 import { listing } from '../../scripts/test/runner/listing.js';
+import { PassedList } from '../../scripts/test/runner/passed-list.js';
 import { noResult, type Result } from '../../scripts/test/runner/results.js';
 import { inOrder, runJobs, shardOf, type Job } from '../../scripts/test/runner/schedule.js';
 import { summary } from '../../scripts/test/runner/summary.js';
@@ -159,6 +160,18 @@ describe('the results of test files', () => {
     assert.equal((await run('later', { a: ['pass'] }, { key: 'two' })).isPassed, true);
     new Journal(join(folder, 'later')).discard({ id: 'a', key: 'one' });
     assert.equal((await run('later', { a: ['pass'] })).isPassed, true);
+  });
+
+  it('stay on the list of their release, unless the file has failed in the same run', () => {
+    const open = (version: string) => new PassedList(join(folder, 'passed.txt'), version);
+    const list = open('1.2.0');
+    list.note('contract: good', true);
+    list.note('contract: broken', false);
+    list.note('contract: flaky', false);
+    list.note('contract: flaky', true);
+    const listed = (version: string) =>
+      ['good', 'broken', 'flaky'].filter((name) => open(version).has(`contract: ${name}`));
+    assert.deepEqual([listed('1.2.0'), listed('1.3.0')], [['good'], []]);
   });
 
   it('survive a line that was cut off', async () => {

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { passedFile } from './passed-list.js';
 
 const generated = /^(\.git|\.playground|node_modules|dist)$|\.log$/;
 
@@ -14,7 +15,9 @@ export class Checkout {
     readonly root: string,
     private readonly builtAt: number = Infinity,
   ) {
-    this.files = this.#below('').sort();
+    this.files = this.#below('')
+      .filter((file) => file !== passedFile)
+      .sort();
   }
 
   text(file: string): string {

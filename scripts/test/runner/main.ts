@@ -14,6 +14,7 @@ import { isPass, Journal } from './journal.js';
 import { isSlow } from './levels.js';
 import { lint } from './lint.js';
 import { listing } from './listing.js';
+import { passedFile, PassedList } from './passed-list.js';
 import { plan, type Planned } from './plan.js';
 import { countLine, duration, hasFailed } from './results.js';
 import { changedSince, select, type Wanted } from './selection.js';
@@ -32,10 +33,15 @@ export async function runTests(wanted: Wanted): Promise<number> {
     const journal = new Journal(join(resultsFolder, 'journal.jsonl'));
     const changed = wanted.since === undefined ? undefined : changedSince(repository, wanted.since);
     const selected = select(wanted, stagesFor(process.env, process.versions.node), checkout, changed);
-    const files = plan(selected, checkout, wanted.shard);
-    if (files.length === 0 && wanted.parts.some((part) => part !== 'lint')) say(whyNoFile(wanted));
-    if (wanted.lists !== true) return await run(wanted, files, checkout, journal);
-    const resumes = wanted.resumes === true && wanted.isFresh !== true;
+    const planned = plan(selected, checkout, wanted.shard);
+    if (planned.length === 0 && wanted.parts.some((part) => part !== 'lint')) say(whyNoFile(wanted));
+    const { version } = JSON.parse(checkout.text('package.json')) as { version: string };
+    const passed = wanted.isOnce === true ? new PassedList(join(repository, passedFile), version) : undefined;
+    const files = planned.filter(({ id }) => passed?.has(id) !== true);
+    if (passed !== undefined)
+      say(`${planned.length - files.length} of ${planned.length} files are in ${passedFile} for ${version}`);
+    if (wanted.lists !== true) return await run(wanted, files, checkout, journal, passed);
+    const resumes = wanted.resumes === true && wanted.isFresh !== true && passed === undefined;
     print(listing(files.map((file) => ({ ...file, isDone: resumes && journal.results(file).some(isPass) }))));
     return 0;
   } catch (error) {
@@ -60,6 +66,7 @@ async function run(
   files: readonly Planned[],
   checkout: Checkout,
   journal: Journal,
+  passed: PassedList | undefined,
 ): Promise<number> {
   const start = performance.now();
   const stopper = new AbortController();
@@ -97,13 +104,15 @@ async function run(
     const edited = checkout.files.find((one) => checkout.isEdited(one));
     if (edited !== undefined)
       print(`   This result is not kept, because ${edited} was edited during the run.\n`);
-    return { result, isWhole: file.isWhole && edited === undefined };
+    const isWhole = file.isWhole && edited === undefined;
+    if (isSlow(file.level)) passed?.note(file.id, isWhole && isPass(result) && !signal.aborted);
+    return { result, isWhole };
   };
   // To continue a run, or to look into a failure, each file needs its own result.
   const isByFile = wanted.resumes === true || wanted.pattern !== undefined;
   const verdicts = await attemptAll(isByFile ? files : inBatches(files), {
     journal,
-    resumes: wanted.resumes === true,
+    resumes: wanted.resumes === true && passed === undefined,
     repeats: wanted.pattern === undefined,
     processors: availableParallelism(),
     run: attempt,

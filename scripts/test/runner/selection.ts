@@ -22,6 +22,8 @@ export interface Wanted {
   readonly resumes?: boolean;
   readonly shard?: Shard | undefined;
   readonly isFresh?: boolean;
+  /** Whether to leave out the files on the release's list, and to add those that pass. */
+  readonly isOnce?: boolean;
   readonly lists?: boolean;
   /** Whether the run may pass without the parts that this machine cannot run. */
   readonly mayLeaveOut?: boolean;

@@ -4,6 +4,7 @@ import { setTimeout } from 'node:timers/promises';
 import { lacksWalFor } from '../../src/domain/backup/backup-standing.js';
 import type { BackupNews, BackupPolicy, BackupState } from '../../src/domain/backup/backup.js';
 import { backupState } from '../../src/adapters/etcd/stores/operations/backup-records.js';
+import { stallWarning } from '../../src/cli/backup/ask.js';
 import { silentLog } from '../../src/domain/log.js';
 import { Term, type TermOptions } from '../../src/operations/backup/term.js';
 import { monotonic } from '../../src/util/time/clock.js';
@@ -34,12 +35,13 @@ async function flush(filesAt: (second: number) => number) {
   while (!(await term.iterate({} as BackupPolicy, news, signal))) await setTimeout(5_000);
   assert.equal(states.at(-1)?.flushed, 'one');
   assert.equal(states.at(-1)?.flushing, undefined);
-  return { seconds: seconds(), states, switches };
+  return { seconds: seconds(), states, switches, warning: stallWarning({ ...news, state: states.at(-1) }) };
 }
 
 describe('a request to archive all WAL', () => {
   it('is answered in the same round if the archiver keeps up', async () => {
-    const { seconds, states } = await flush((second) => 1 - second);
+    const { seconds, states, warning } = await flush((second) => 1 - second);
+    assert.equal(warning, '');
     assert.ok(seconds < 1.5 && states.length === 1, `${seconds} s`);
   });
 
@@ -51,10 +53,14 @@ describe('a request to archive all WAL', () => {
     assert.match(states[states.length >> 1]?.flushing ?? '', /^archiving the WAL: [45]\d % .* min.* left$/);
   });
 
-  it('is answered without the rest once the archiver has stalled', async () => {
-    const { seconds } = await flush((second) => Math.max(50, 100 - second));
+  it('is answered without the rest once the archiver has stalled, and the restore warns', async () => {
+    const { seconds, warning } = await flush((second) => Math.max(50, 100 - second));
+    assert.match(warning, /^WARNING: archiving has stalled, and 800MB .* may lack the newest commits/);
     assert.ok(seconds >= 70 && seconds < 90, `${seconds} s`);
   });
+
+  it('makes the restore warn if it gets no answer', () =>
+    assert.match(stallWarning(undefined), /has not confirmed/));
 });
 
 it('a restore waits for the backlog only if the archive is known to lack its target', () => {

@@ -7,7 +7,7 @@ import { PgcmError } from '../../domain/errors.js';
 import { describeTarget, targetText, type Target } from '../../domain/backup/restore-target.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { policyOf } from './backup.js';
-import { ask } from './ask.js';
+import { ask, stallWarning } from './ask.js';
 import { restoreInto, startAgain } from './into.js';
 import { requireWholeSource, sourceKit } from './source.js';
 import { parseTarget, targetInWords } from './target.js';
@@ -53,7 +53,13 @@ async function restore(context: Context): Promise<number> {
     const policy = policyOf(opened.known.spec);
     if (policy.isOn && opened.known.reports.some(({ primaryOf }) => primaryOf > 0)) {
       const followsBacklog = lacksWalFor(target, newsOf(opened.known).state);
-      await ask(context, opened, { kind: 'archive', isFull: false, followsBacklog }, FLUSH_LIMIT);
+      const news = await ask(
+        context,
+        opened,
+        { kind: 'archive', isFull: false, followsBacklog },
+        FLUSH_LIMIT,
+      );
+      if (followsBacklog) context.stderr.write(stallWarning(news));
     }
     if (config.into === '') return restoreCluster(context, opened, target);
     repository = await backupStoreOf(opened.etcd).repository(policy.repository, context.signal);

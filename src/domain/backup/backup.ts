@@ -91,6 +91,8 @@ export interface BackupState {
   readonly last: Attempt | undefined;
   /** The last request of the kind `archive` that was carried out. */
   readonly flushed: string;
+  /** The bytes of WAL that it has left unarchived, because the archiver had stalled. */
+  readonly unflushed?: number | undefined;
   /** How far an open request of that kind is. */
   readonly flushing?: string | undefined;
   /** The oldest comes first. */

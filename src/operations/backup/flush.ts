@@ -16,17 +16,23 @@ export class Flush {
   readonly #meter = new Meter('archiving the WAL');
   #last: string | undefined;
   #total = 0;
+  #left = 0;
 
   constructor(request: string, local: Pick<LocalBackups, 'switchWal' | 'unarchived'>) {
     this.request = request;
     this.#local = local;
   }
 
+  /** The bytes of WAL that the archive lacked at the last look. */
+  get left(): number {
+    return this.#left;
+  }
+
   /** @returns the progress, or undefined if the archiver is done or has stalled */
   async follow(signal: AbortSignal): Promise<string | undefined> {
     const last = (this.#last ??= await this.#local.switchWal(signal));
     const isOver = async (): Promise<boolean> => {
-      const left = await this.#local.unarchived(last, signal);
+      const left = (this.#left = await this.#local.unarchived(last, signal));
       this.#total = Math.max(this.#total, left);
       this.#meter.note({ done: this.#total - left, total: this.#total });
       return left === 0 || this.#meter.still >= STALL_LIMIT;

@@ -103,7 +103,9 @@ export class Term {
     if (request === undefined) return;
     if (this.#flush?.request !== request) this.#flush = new Flush(request, this.#options.local);
     const flushing = await this.#flush.follow(signal);
-    this.#update(flushing === undefined ? { flushed: request } : { flushing });
+    this.#update(
+      flushing === undefined ? { flushed: request, unflushed: this.#flush.left || undefined } : { flushing },
+    );
   }
 
   #update(change: Partial<BackupState>): void {

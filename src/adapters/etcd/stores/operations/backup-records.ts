@@ -177,6 +177,9 @@ export const backupState = new StoredRecord<BackupState>(
       problem: text(1_000, 'Why the repository cannot be used, or will soon be full. Otherwise empty.'),
       last: attempt.optional().meta({ description: 'The last attempt at a backup. Omitted at first.' }),
       flushed: text(128, 'The id of the last request of the kind `archive` that was carried out.'),
+      unflushed: count(
+        'The bytes of WAL that it has left unarchived, because the archiver had stalled. Otherwise omitted.',
+      ).optional(),
       flushing: text(200, 'How far an open request of that kind is. Otherwise omitted.').optional(),
       ranges: timeRanges.optional().meta({
         description:
@@ -210,6 +213,7 @@ export const backupState = new StoredRecord<BackupState>(
         'Since when a restore, an upgrade or an unconfirmed retention has kept backups from expiring. Otherwise omitted.',
       ).optional(),
     }),
+    'unflushed',
     'flushing',
     'ranges',
     'gap',

@@ -185,6 +185,36 @@ describe('docs/emergency-exit.md on installed hosts', () => {
     await finish(primary);
   });
 
+  it('on a member that has missed a promotion: takes another timeline, and keeps the commits of both others', async () => {
+    const { primary, sync, survivor: stale } = await roles(hosts);
+    const timelineOn = async (name: ReadmeHost): Promise<number> =>
+      Number.parseInt(await direct(hosts, name, 'select left(pg_walfile_name(pg_current_wal_lsn()), 8)'), 16);
+    await asRoot(stale, 'systemctl stop pgcm-supervise');
+    await asPostgres(stale, stopOthers);
+    await hosts.check(primary, `pgcm failover --to ${sync}`, patient);
+    await sql(hosts, 'app1', 'create table missed as select 1');
+    const missed = await timelineOn(sync);
+    await Promise.all([hosts.kill(primary), hosts.kill(sync)]);
+    await onEach([stale, 'app1'], stopPgcm);
+    await asPostgres(stale, restart);
+    await asPostgres(stale, promote);
+    assert.ok((await timelineOn(stale)) > missed);
+    await direct(hosts, stale, 'create table instead as select 1');
+
+    for (const lost of [primary, sync]) {
+      await hosts.start(lost);
+      await hosts.check(lost, 'until pg_isready; do sleep 0.2; done', patient);
+      await asRoot(lost, stopPgcm);
+      await asPostgres(lost, stopOthers);
+    }
+    await wayBack(stale, databaseHosts);
+    for (const lost of [primary, sync])
+      await untilStatus(hosts, 'app1', new RegExp(`pgcm keeps the data of ${lost}`));
+    await rejoin(hosts, [primary, sync]);
+    await untilWell(hosts, 'app1');
+    assert.equal(await sql(hosts, 'app1', 'table instead'), '1');
+  });
+
   it('with one member left: returns through pgcm recover', async () => {
     const { primary, sync, survivor } = await roles(hosts);
     writers = await Writers.start(hosts, ['app1']);

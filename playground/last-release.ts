@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { repository } from './paths.js';
 
 /** The commit from which the tests of an update start. */
-export const lastRelease = '076110972bcf457e3c1295e62be590cb36aae1ff';
+export const lastRelease = '6dff7cde18cc715e23f6da6685fef9c9c1ee45fd';
 
 /**
  * The runner builds that commit here for a test file that exports `needsLastRelease`. The contract tests see the

@@ -20,7 +20,7 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { hasCode, PgcmError } from '../../src/domain/errors.js';
 import { PgBouncerIni } from '../../src/adapters/pgbouncer/pgbouncer-ini.js';
 import { writeConfigFile } from '../../src/adapters/templates/replace-file.js';
-import { leadsTo, withoutHost } from '../../src/adapters/pgbouncer/ini.js';
+import { leadsTo, servesNobody, withoutHost } from '../../src/adapters/pgbouncer/ini.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { viewAt } from '../fakes/views.js';
 
@@ -303,6 +303,12 @@ describe('the [databases] entries of a pgbouncer.ini', () => {
       [pgbouncer]
       h = host=`;
     assert.deepEqual(withoutHost(ini.replaceAll(/^ +/gm, '')), ['a', 'b', 'c', 'd', 'g']);
+  });
+
+  it('are absent only if the file has no entry and includes no other file', () => {
+    const files = ['; app = host=a', '* = host=a', '%include /etc/pgbouncer/databases.ini'];
+    const ini = (line: string) => `[databases]\n${line}\n[pgbouncer]\nlisten_port = 6432\n`;
+    assert.deepEqual(files.map(ini).map(servesNobody), [true, false, false]);
   });
 
   it('can include the wildcard entry *', () => {

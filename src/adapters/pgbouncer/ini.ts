@@ -37,6 +37,11 @@ export function withoutHost(ini: string): readonly string[] {
   return found;
 }
 
+/** Whether the file has no database, like Debian's default. An included file may have one. */
+export function servesNobody(ini: string): boolean {
+  return [...databaseEntries(ini)].length === 0 && [...iniItems(ini)].every(({ kind }) => kind !== 'include');
+}
+
 /**
  * The entries of [databases], in the order of the file. If several entries have the same name, PgBouncer uses the last
  * one.

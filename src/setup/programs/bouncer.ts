@@ -6,6 +6,7 @@ import { withListenAddr } from './listen.js';
 import { EtcdProxyRegistry } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
 import { PgBouncer } from '../../adapters/pgbouncer/console.js';
 import { bouncerRules } from '../../adapters/pgbouncer/hba.js';
+import { servesNobody } from '../../adapters/pgbouncer/ini.js';
 import { editable } from '../../util/files/editable-text.js';
 import { removeFile } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
@@ -136,11 +137,15 @@ async function takeOverPooled(system: System, signal: AbortSignal): Promise<void
   for (const path of [ini, places.bouncerUsers]) {
     if (await isSitesOwn(path)) await keepCopy(system, path, 'root');
   }
+  await system.run('systemctl', ['enable', '--quiet', unit]);
+  // It would refuse every login of the proxy. One that may have clients serves them until its restart.
+  const present = await system.read(ini);
+  if (present !== undefined && servesNobody(present))
+    await system.run('systemctl', ['stop', unit], UNIT_RESTART);
   await removeFile(ini);
   await system.write(places.bouncerUsers, users, file);
   await system.enable('pgcm-proxy');
   await untilWritten(system, pooledEndpoint, signal);
-  await system.run('systemctl', ['enable', '--quiet', unit]);
   await system.run('systemctl', ['restart', unit], UNIT_RESTART);
   const advice = 'Look at its log: journalctl --unit pgbouncer';
   await insist('starting PgBouncer', 30_000, () => pooledAnswers(system, signal), advice, signal);

@@ -3,7 +3,7 @@ import { after, before, describe, it } from 'node:test';
 import { eventually } from '../support/eventually.js';
 import { AgentCluster } from './agent-cluster.js';
 import { OCF, type AgentMember } from './agent-member.js';
-import { commitOnBadSector, ROWS, rowsOn } from './bad-sector.js';
+import { commitOnBadSector, ROWS, rowsOn, untilFirstCheckpoint } from './bad-sector.js';
 
 describe('a primary under Pacemaker that returns with less WAL than it had', () => {
   let cluster: AgentCluster;
@@ -33,6 +33,7 @@ describe('a primary under Pacemaker that returns with less WAL than it had', () 
   });
 
   it('gets no score, and refuses a promotion, while the standby has more', async () => {
+    await untilFirstCheckpoint(pg01);
     await commitOnBadSector(pg01, pg01, 'first');
     pg01.killPostmaster();
     await pg01.becomes(OCF.notRunning);
@@ -47,6 +48,7 @@ describe('a primary under Pacemaker that returns with less WAL than it had', () 
   });
 
   it('is promoted if the standby stays away, and that standby is not rewound', async () => {
+    await untilFirstCheckpoint(pg02);
     await commitOnBadSector(pg02, pg02, 'second');
     await Promise.all(cluster.members.map((member) => member.stop('SIGKILL')));
     await Promise.all(cluster.members.map((member) => member.crash()));

@@ -1,4 +1,4 @@
-import { closeSync, openSync, writeSync } from 'node:fs';
+import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { eventually } from '../support/eventually.js';
 import type { NativeMember } from './native-member.js';
@@ -22,6 +22,13 @@ export async function commitOnBadSector(
   );
   await eventually(async () => (await rowsOn(victim, table)) === ROWS, { limit: 30_000 });
   spoil(victim.data, sector);
+}
+
+/** pgcm forces a checkpoint shortly after a promotion. If that came after the commits, no replay would read their WAL. */
+export async function untilFirstCheckpoint({ folder }: NativeMember): Promise<void> {
+  const sincePromotion = (): string =>
+    readFileSync(join(folder, 'postgresql.log'), 'utf8').split('selected new timeline ID').at(-1) ?? '';
+  await eventually(() => /checkpoint starting:.* immediate .*wait/.test(sincePromotion()), { limit: 30_000 });
 }
 
 export interface Sector {

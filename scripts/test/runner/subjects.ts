@@ -152,7 +152,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'setup',
     [
-      'install|units|journey-first-day|journey-company|manual|round-trip|native-takeover|move-configuration|(join|leave|remove|setup)-.*',
+      'install|own-kernel|units|journey-first-day|journey-company|manual|round-trip|native-takeover|move-configuration|(join|leave|remove|setup)-.*',
     ],
     src('setup/ cli/setup/'),
     'systemd/',

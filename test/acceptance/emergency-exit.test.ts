@@ -209,10 +209,11 @@ describe('docs/emergency-exit.md on installed hosts', () => {
     }
     await wayBack(stale, databaseHosts);
     for (const lost of [primary, sync])
-      await untilStatus(hosts, 'app1', new RegExp(`pgcm keeps the data of ${lost}`));
+      await untilStatus(hosts, 'app1', new RegExp(`${lost} has 1 commit that the cluster lacks`));
     await rejoin(hosts, [primary, sync]);
-    await untilWell(hosts, 'app1');
     assert.equal(await sql(hosts, 'app1', 'table instead'), '1');
+    writers = await Writers.start(hosts, ['app1']);
+    await finish(stale);
   });
 
   it('with one member left: returns through pgcm recover', async () => {

@@ -211,7 +211,7 @@ describe('docs/emergency-exit.md on installed hosts', () => {
     for (const lost of [primary, sync])
       await untilStatus(hosts, 'app1', new RegExp(`${lost} has 1 commit that the cluster lacks`));
     await rejoin(hosts, [primary, sync]);
-    assert.equal(await sql(hosts, 'app1', 'table instead'), '1');
+    assert.equal(await direct(hosts, primary, 'table instead'), '1');
     writers = await Writers.start(hosts, ['app1']);
     await finish(stale);
   });

@@ -169,6 +169,8 @@ describe('what holds back VACUUM', () => {
       pg01,
       'CREATE TABLE t (id int)',
       FORGET,
+      // A slot holds back nothing until a transaction follows it.
+      'INSERT INTO t VALUES (0)',
       `SELECT pg_create_physical_replication_slot('streamer', true)`,
     );
     await pg01.end('SIGINT');

@@ -22,6 +22,8 @@ describe('hosts that return after pgcm recover', () => {
   let hosts: Hosts;
   before(async () => {
     hosts = await bootReadmeCluster('t-lost-hosts');
+    // A renewal right after a recovery would make the application host forget the old etcd.
+    await hosts.check('app1', 'systemctl disable --now pgcm-renew.timer');
     await hosts.check('pg01', 'install -d -o postgres -g postgres /mnt/shared/backups');
     await hosts.check('pg01', 'pgcm backup setup /mnt/shared/backups', patient);
     await sql(hosts, 'app1', 'create table t (round text, n int)');
@@ -131,7 +133,7 @@ describe('hosts that return after pgcm recover', () => {
     await block(hosts, survivor, 'del', [...lost, 'app1']);
     await untilStatus(hosts, 'app1', new RegExp(`${old} has 11 commits that the cluster lacks`));
     assert.equal(await untilWritten(hosts), readmeHosts[survivor]);
-    await hosts.check('app1', 'systemctl start pgcm-renew; systemctl disable --now pgcm-renew.timer');
+    await hosts.check('app1', 'systemctl start pgcm-renew');
     await rejoin(hosts, lost);
 
     // The configuration of the application host names only the survivor, and yet it does not depend on it.

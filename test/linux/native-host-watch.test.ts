@@ -305,6 +305,35 @@ describe('a silent primary, and the own network', () => {
     for (const silence of [500, 300]) assert.equal(await verdictAfter(reaches, silence), undefined);
   });
 
+  it('one late answer from a full queue leaves time to ask the other ports, even with a short silence-timeout', async () => {
+    for (const late of [1_010, 1_050, 1_090]) {
+      let probes = 0;
+      mock.method(Socket.prototype, 'connect', function (this: Socket, { port }: { port: number }) {
+        if (port === 1) probes += 1;
+        if (port !== 1 || probes <= 10) setTimeout(() => this.emit('connect'), 1);
+        // The kernel repeats a dropped attempt, and a place has become free.
+        else if (probes === 15) setTimeout(() => this.emit('connect'), late);
+        return this;
+      });
+      const states = new Set<string>();
+      const watch: HostWatch = new HostWatch(
+        300,
+        () => states.add(watch.state),
+        () => undefined,
+      );
+      watch.network = {
+        answerTime: () => 0,
+        others: () => [],
+        otherPorts: () => [5432],
+        etcdHeardAt: () => performance.now(),
+      };
+      watch.watch({ host: 'primary', port: 1 });
+      const stop = new AbortController();
+      await Promise.all([watch.run(stop.signal), sleep(4_000, stop.signal).then(() => stop.abort())]);
+      assert.deepEqual([...states], ['answers', 'unknown'], `an answer after ${late} ms`);
+    }
+  });
+
   it('a primary that does not return with the switch is lost', async () => {
     const reaches = (host: string, time: number): boolean => host !== 'primary' && time > 3_000;
     assert.equal(await verdictAfter(reaches), 4_500);

@@ -95,6 +95,7 @@ export class HostWatch {
   /** When the last answer of the watched port arrived. */
   #portHeardAt: Milliseconds = 0;
   #signLastsUntil: Milliseconds = 0;
+  #hasTriedOtherPorts = false;
   /** The last answer of any host. */
   #contactAt: Milliseconds = 0;
   /** How much of the present silence this host has spent cut off. */
@@ -179,7 +180,9 @@ export class HostWatch {
 
   #look(target: WatchedHost, now: Milliseconds, elapsed: Milliseconds): void {
     if (now < this.#signLastsUntil) this.#takeForPresent(now);
-    else if (this.#missesProbes) this.#tryOtherPorts(target);
+    // A late answer hardly advances `#heardAt`, so a short limit could pass before the other ports have had a chance.
+    const mayJudge = this.#hasTriedOtherPorts && now >= this.#noVerdictBefore;
+    if (now >= this.#signLastsUntil && this.#missesProbes) this.#tryOtherPorts(target);
     const unheard = now - this.#heardAt;
     const quiet = Math.max(2 * INTERVAL, QUIET_FRACTION * this.silence);
     const limit = Math.max(this.silence, quiet + (this.network?.answerTime() ?? 0));
@@ -189,7 +192,7 @@ export class HostWatch {
       this.#cutOffFor += elapsed;
       this.#noVerdictBefore = now + Math.min(RETURN_TIME, now - this.#contactAt);
       this.#change('unknown', true);
-    } else if (unheard - this.#cutOffFor >= limit && now >= this.#noVerdictBefore) {
+    } else if (unheard - this.#cutOffFor >= limit && mayJudge) {
       this.#change('silent');
     } else if (elapsed < 2 * INTERVAL && unheard >= quiet) {
       // After a late wake-up, an answer from the host may still be unread.
@@ -205,6 +208,7 @@ export class HostWatch {
 
   /** A refusal does not count here, because a firewall may refuse an unused port in the name of a dead host. */
   #tryOtherPorts({ host }: WatchedHost): void {
+    this.#hasTriedOtherPorts = true;
     for (const port of this.network?.otherPorts(host) ?? [])
       this.#connect({ host, port }, (state) => state === 'answers' && this.#onOtherSign());
   }
@@ -239,6 +243,7 @@ export class HostWatch {
     this.#heardAt = Math.max(this.#heardAt, began);
     if (gap >= ABSENT_AFTER) this.#presentSince = this.#heardAt;
     this.#cutOffFor = 0;
+    this.#hasTriedOtherPorts = false;
     this.#change(state);
   }
 
@@ -248,6 +253,7 @@ export class HostWatch {
     this.#heardAt = this.#contactAt = this.#portHeardAt = monotonic();
     this.#signLastsUntil = 0;
     this.#cutOffFor = 0;
+    this.#hasTriedOtherPorts = false;
     this.#change('unknown');
   }
 

@@ -293,7 +293,8 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
       const plan = [...(await run(primary, dryRun)).matchAll(/^  \d+\. (.*)/gm)].map(([, step = '']) => step);
       for (const last of ['create the certificates of the cluster', 'let pgcm run PostgreSQL']) {
         const spared = ['start PostgreSQL, which is stopped', ...plan.slice(0, plan.indexOf(last))];
-        assert.equal((await runAndKill(primary, onPrimary, spared, 0)).step, last);
+        const { step: killedIn, text } = await runAndKill(primary, onPrimary, spared, 0);
+        assert.equal(killedIn, last, text);
         await powerLoss(primary);
         assert.deepEqual(await managers(), []);
       }

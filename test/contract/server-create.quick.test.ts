@@ -3,8 +3,9 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
-import { create } from '../../src/adapters/postgres/data/create.js';
+import { create, prepareRunning } from '../../src/adapters/postgres/data/create.js';
 import { readPrimaryWal } from '../../src/adapters/postgres/wal/primary-wal.js';
+import { eventually } from '../support/eventually.js';
 import { Member } from './server-member.js';
 import { becomeServerUser } from './server-process.js';
 
@@ -40,6 +41,17 @@ describe('creating a database cluster', () => {
       readPrimaryWal(wrong, member.upstream, never),
       (e) => hasCode(e, 'unavailable') && /no password supplied/.test(e.message),
     );
+  });
+
+  it('a running primary gets the roles although its synchronous standby is away', async () => {
+    await create(member.options, never);
+    await member.start();
+    await member.promote();
+    await member.ask(`ALTER SYSTEM SET synchronous_standby_names = 'away'`);
+    await member.ask('SELECT pg_reload_conf()');
+    await eventually(async () => (await member.ask('SHOW synchronous_standby_names')) === 'away');
+    await prepareRunning({ ...member.options, standbyUser: 'another' }, never);
+    assert.equal(await member.ask(`SELECT rolreplication FROM pg_roles WHERE rolname = 'another'`), true);
   });
 
   it('a non-empty data directory is refused and left untouched', async () => {

@@ -162,7 +162,9 @@ export async function prepareRunning(options: ServerOptions, signal: AbortSignal
       log_min_error_statement: 'panic',
       log_min_duration_statement: '-1',
     };
-    const settings = { ...quiet, password_encryption: 'scram-sha-256', default_transaction_read_only: 'off' };
+    // The site's synchronous standby may be away, as after a reboot. Every standby gets the roles with the WAL.
+    const writing = { default_transaction_read_only: 'off', synchronous_commit: 'local' };
+    const settings = { ...quiet, ...writing, password_encryption: 'scram-sha-256' };
     for (const [name, value] of Object.entries(settings)) {
       await connection.query(`SET ${name} = '${value}'`);
     }

@@ -18,6 +18,10 @@ export async function sql(hosts: Hosts, host: ReadmeHost, statement: string): Pr
   ).trim();
 }
 
+export async function logsIn(hosts: Hosts, host: ReadmeHost): Promise<boolean> {
+  return (await hosts.run(host, `psql -Xc 'select 1' '${connection}'`)).status === 0;
+}
+
 /** Waits until `pgcm status` on this host finds no problem. @returns its output */
 export async function untilWell(hosts: Hosts, host: ReadmeHost): Promise<string> {
   const [command = ''] = commandsOf('docs/operations.md', 'Check the cluster');

@@ -12,6 +12,7 @@ import { packageFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
 import {
   databaseHosts,
+  logsIn,
   primaryOf,
   sql,
   switchOver,
@@ -74,7 +75,10 @@ export function rollingUpgrade({ commit, keepsDebiansPgbouncer }: Release, furth
       'create table kept as select id, md5(id::text) as word from generate_series(1, 10000) id',
     );
     kept = await sql(hosts, 'app1', checksum);
-    writers = await Writers.start(hosts, ['pg01', 'pg02', 'pg03', 'app1']);
+    const writing: ReadmeHost[] = ['pg01', 'pg02', 'pg03', 'app1'];
+    // In early releases, `pgcm join` returns before that host's PgBouncer has the logins.
+    for (const host of writing) await eventually(() => logsIn(cluster(), host));
+    writers = await Writers.start(hosts, writing);
   });
   after(() => hosts?.end());
 

@@ -1,6 +1,6 @@
 // When a standby may replace the primary, and when it must. The figures are those of docs/high-availability.md.
 import { extraSilence } from '../../../src/domain/cluster/host-probe.js';
-import { WAL_TIMEOUT } from '../fakes/postgres.js';
+import { STATUS_INTERVAL, WAL_TIMEOUT } from '../fakes/postgres.js';
 import { BACK_IN_ETCD, pgcmOn, type Spell, type Truth } from './truth.js';
 
 /** The truth is sampled this often. */
@@ -25,6 +25,8 @@ const LONGER = {
   withoutPgcm: 2_500,
   /** Another member answers slowly, and may be ahead in the order of promotion. */
   slowMember: 1_000 + 300,
+  /** A host that rebooted has closed no connection. The stream ends with the standby's next status message. */
+  afterReboot: STATUS_INTERVAL,
 };
 
 function limitsOf({ cluster: { config } }: Truth): { silence: number; hang: number; extra: number } {
@@ -74,9 +76,10 @@ export function whyOverdue(truth: Truth): string | undefined {
     // Then only the end of the stream shows a hang, and a hanging disk does not end it.
     down: isFrozen ? WAL_TIMEOUT + hang + 4 * LOOK : Infinity,
   }[pgcmOn(primary.host)];
+  const forCrash = LOOK + (isLost.ago <= hasCrashed.length ? LONGER.afterReboot : 0);
   return (
     overdue("the primary's host is lost", isLost.length, silence + PROBE) ??
-    overdue("the primary's PostgreSQL has crashed", Math.min(hasCrashed.length, isLost.ago), LOOK) ??
+    overdue("the primary's PostgreSQL has crashed", Math.min(hasCrashed.length, isLost.ago), forCrash) ??
     overdue('the primary hangs', Math.min(hangs.length, isSteady.length), forHang)
   );
 }

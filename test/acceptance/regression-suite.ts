@@ -28,7 +28,9 @@ export async function installSuite(hosts: Hosts, server: Administrator): Promise
 
 export async function runSuite(server: Administrator): Promise<SuiteResult> {
   const { status, stdout } = await server.run(
-    'cd suite; $BIN/../lib/pgxs/src/test/regress/pg_regress --bindir=$BIN --dlpath=$PWD --schedule=parallel_schedule',
+    // With pg_stat_statements, EXPLAIN shows query identifiers. They depend on OIDs, which differ between servers.
+    `cd suite; export PGOPTIONS='-c compute_query_id=regress'
+    $BIN/../lib/pgxs/src/test/regress/pg_regress --bindir=$BIN --dlpath=$PWD --schedule=parallel_schedule`,
     900,
   );
   // With status 1, the suite has run, and some output was unexpected.

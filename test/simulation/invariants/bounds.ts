@@ -1,5 +1,6 @@
 // When a standby may replace the primary, and when it must. The figures are those of docs/high-availability.md.
 import { extraSilence } from '../../../src/domain/cluster/host-probe.js';
+import { API_PORT } from '../fakes/api.js';
 import { STATUS_INTERVAL, WAL_TIMEOUT } from '../fakes/postgres.js';
 import { BACK_IN_ETCD, pgcmOn, type Spell, type Truth } from './truth.js';
 
@@ -16,6 +17,8 @@ const CLAIM = 100;
 const AFTER_RESTART = 40_000;
 /** A primary whose pgcm has been stuck for this long must show new WAL. */
 const STUCK = 20_000;
+/** A report outlives the last run of its pgcm by this long. */
+const LEASE = 10_000;
 /** The next test write, and the ticks in which a disk is judged. */
 const DISK_CHECK = 2_500;
 
@@ -70,9 +73,13 @@ export function whyOverdue(truth: Truth): string | undefined {
       : undefined;
   };
   const isFrozen = primary.postmaster?.process.state === 'frozen';
+  const isStarved = primary.host.listeners.get(API_PORT)?.process.isStarved === true;
+  // A starved pgcm keeps its report alive. It begins a test write in one run, and sees the timeout in a later one.
+  // A disk's hang is counted in pgcm's own rounds, so that a pause of the host is none. That has no bound in time.
+  const whileStarved = isFrozen ? STUCK + hang + LEASE : Infinity;
   const forHang = {
     runs: hang + DISK_CHECK,
-    stuck: Math.max(STUCK, hang) + extra,
+    stuck: (isStarved ? whileStarved : Math.max(STUCK, hang)) + extra,
     // Then only the end of the stream shows a hang, and a hanging disk does not end it.
     down: isFrozen ? WAL_TIMEOUT + hang + 4 * LOOK : Infinity,
   }[pgcmOn(primary.host)];

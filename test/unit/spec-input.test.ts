@@ -48,6 +48,16 @@ describe('what an administrator types about the spec', () => {
     });
   });
 
+  it('gets advice that fits a misplaced setting, or a mistyped section or list', () => {
+    for (const [text, advice] of [
+      ['work_mem = "8MB"', /work_mem must stand below the line \[settings\]/],
+      ['auto_explain.log_analyze = true', /no section \[auto_explain\].*below the line \[settings\]/],
+      ['[setings]\nwork_mem = "8MB"', /no section \[setings\]/],
+      ['hbaa = []', /no list hbaa.* hba$/],
+    ] as const)
+      assert.throws(() => specFrom(parse(text), EMPTY_SPEC), { message: advice });
+  });
+
   it('is refused if it could break pgcm, or become a second line', () => {
     for (const [member, name, value, why] of [
       ['', 'fsync', 'off', /failover is safe/],

@@ -70,7 +70,7 @@ export function specFrom({ hba = [], settings = {}, members = {}, ...policy }: T
     if (mayDifferFrom !== undefined) spec = withMember(spec, name, { mayDifferFrom });
   }
   for (const [name, value] of Object.entries(policy)) {
-    if (!CLUSTER_OPTIONS.includes(name)) throw wrong(`${name} must stand below the line [settings]`);
+    if (!CLUSTER_OPTIONS.includes(name)) throw wrong(whyUnknown(name, value));
     spec = withSetting(spec, '', name, textOf(name, value));
   }
   for (const [name, value] of flattened('settings', settings)) spec = withSetting(spec, '', name, value);
@@ -81,6 +81,13 @@ export function specFrom({ hba = [], settings = {}, members = {}, ...policy }: T
     for (const [name, value] of flattened('settings', own)) spec = withSetting(spec, member, name, value);
   }
   return { ...spec, hba: [...spec.hba, ...hba.map((rule) => rule.trim())] };
+}
+
+function whyUnknown(name: string, value: unknown): string {
+  if (Array.isArray(value)) return `there is no list ${name}. The rules stand in the list hba`;
+  return isTable(value)
+    ? `there is no section [${name}]. Settings stand below the line [settings], or [members.NAME.settings]`
+    : `${name} must stand below the line [settings]`;
 }
 
 function tableOf(name: string, value: unknown): Table {

@@ -5,8 +5,8 @@ import type { AccessRule, RemoteLogin } from '../domain/checks/checkup.js';
 export type Match = boolean | undefined;
 
 /** Whether a rule of pg_hba.conf applies to a login over TCP. */
-export function matches(rule: AccessRule, login: RemoteLogin): Match {
-  return all([matchesType(rule), concerns(rule, login), matchesAddress(rule, login)]);
+export function matches(rule: AccessRule, login: RemoteLogin, usesTls?: boolean): Match {
+  return all([matchesType(rule, usesTls), concerns(rule, login), matchesAddress(rule, login)]);
 }
 
 /** Like `matches`, but only for the database and the role. */
@@ -18,7 +18,9 @@ function all(parts: readonly Match[]): Match {
   return parts.includes(false) ? false : parts.includes(undefined) ? undefined : true;
 }
 
-function matchesType({ type }: AccessRule): Match {
+function matchesType({ type }: AccessRule, usesTls: Match): Match {
+  if (usesTls !== undefined && ['hostssl', 'hostnossl'].includes(type))
+    return usesTls === (type === 'hostssl');
   return type === 'local' ? false : type === 'host' || undefined;
 }
 

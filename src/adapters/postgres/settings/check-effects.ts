@@ -8,8 +8,8 @@ import type { ParsedRule } from './check-rules.js';
 export const UNITS = 'SELECT lower(name) AS name, unit FROM pg_settings WHERE unit IS NOT NULL';
 
 export const SESSIONS = `
-  SELECT usename::text AS role, datname::text AS database, host(client_addr) AS address
-  FROM pg_stat_activity WHERE backend_type = 'client backend'`;
+  SELECT usename::text AS role, datname::text AS database, host(client_addr) AS address, ssl::text AS tls
+  FROM pg_stat_activity LEFT JOIN pg_stat_ssl USING (pid) WHERE backend_type = 'client backend'`;
 
 /** @param changed the new values of the settings that change */
 export function warningsAbout(
@@ -22,9 +22,12 @@ export function warningsAbout(
     const meaning = /^\d/.test(textOf(unit)) ? `${value} times ${textOf(unit)}` : `${value} ${textOf(unit)}`;
     return /^[1-9]\d*$/.test(value) ? `${textOf(name)} = ${value} has no unit, so it means ${meaning}` : [];
   });
-  const rejected = sessions.flatMap(({ role, database, address }) => {
+  const rejected = sessions.flatMap(({ role, database, address, tls }) => {
     const login = { user: textOf(role), database: textOf(database), address: textOf(address) };
-    const rule = login.address === '' ? undefined : rules.find((one) => matches(one, login) === true);
+    // A rule that may admit the role ends the search too, so the warning is given only if it is certain.
+    const decides = (one: ParsedRule): boolean =>
+      matches(one, login, tls === 'true') ?? one.method !== 'reject';
+    const rule = login.address === '' ? undefined : rules.find(decides);
     return rule?.method === 'reject'
       ? `a rule rejects ${login.user}, which is connected to ${login.database} now`
       : [];

@@ -29,9 +29,13 @@ export async function checkRules(hosts: Hosts): Promise<void> {
     );
     assert.equal(status, 3);
     assert.match(stdout, /logs in as pgcm_proxy from 10\.0\.0\.4/);
-    assert.match(
-      await pgcm(hosts, `config set hba='host app app all reject' --dry-run`),
-      /a rule rejects app, which is connected/,
+    const dryRun = (...rules: string[]): Promise<string> =>
+      pgcm(hosts, `config set ${rules.map((rule) => `hba='${rule}'`).join(' ')} --dry-run`);
+    for (const type of ['host', 'hostssl'])
+      assert.match(await dryRun(`${type} app app all reject`), /a rule rejects app, which is connected/);
+    assert.doesNotMatch(
+      await dryRun('hostssl app app all scram-sha-256', 'host app app all reject'),
+      /a rule rejects/,
     );
   });
 }

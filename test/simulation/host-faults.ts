@@ -79,6 +79,9 @@ const frozenUnderWatchdog: HostFault = (cluster, host) => {
   };
 };
 
+/** The longest time between two runs of a starved process. */
+export const STARVED_FOR = 15_000;
+
 /** The process runs for a moment every few seconds. */
 const starved: HostFault = ({ world }, host) => {
   const process = processOf(host, 'supervise');
@@ -86,7 +89,7 @@ const starved: HostFault = ({ world }, host) => {
   const starve = (): void => {
     if (!process.isStarved) return;
     process.freeze();
-    world.fate.after(world.span(2_000, 15_000), () => {
+    world.fate.after(world.span(2_000, STARVED_FOR), () => {
       process.thaw();
       world.fate.after(world.span(5, 50), starve);
     });

@@ -2,6 +2,7 @@
 import { extraSilence } from '../../../src/domain/cluster/host-probe.js';
 import { API_PORT } from '../fakes/api.js';
 import { STATUS_INTERVAL, WAL_TIMEOUT } from '../fakes/postgres.js';
+import { STARVED_FOR } from '../host-faults.js';
 import { BACK_IN_ETCD, pgcmOn, type Spell, type Truth } from './truth.js';
 
 /** The truth is sampled this often. */
@@ -21,6 +22,8 @@ const STUCK = 20_000;
 const LEASE = 10_000;
 /** The next test write, and the ticks in which a disk is judged. */
 const DISK_CHECK = 2_500;
+/** pgcm counts a disk's hang in its own rounds, so that a pause of the host is none. A starved pgcm makes one in each run. */
+export const STARVED_DISK_CHECK = 9 * STARVED_FOR;
 
 /** The exceptions to the bounds. */
 const LONGER = {
@@ -75,8 +78,7 @@ export function whyOverdue(truth: Truth): string | undefined {
   const isFrozen = primary.postmaster?.process.state === 'frozen';
   const isStarved = primary.host.listeners.get(API_PORT)?.process.isStarved === true;
   // A starved pgcm keeps its report alive. It begins a test write in one run, and sees the timeout in a later one.
-  // A disk's hang is counted in pgcm's own rounds, so that a pause of the host is none. That has no bound in time.
-  const whileStarved = isFrozen ? STUCK + hang + LEASE : Infinity;
+  const whileStarved = hang + (isFrozen ? STUCK + LEASE : STARVED_DISK_CHECK);
   const forHang = {
     runs: hang + DISK_CHECK,
     stuck: (isStarved ? whileStarved : Math.max(STUCK, hang)) + extra,

@@ -3,6 +3,7 @@ import type { Config } from '../../../src/config/options.js';
 import type { Milliseconds, OptionLimit } from '../../../src/domain/time.js';
 import type { Shape } from '../cluster.js';
 import { hostFaults, type HostFaultName } from '../host-faults.js';
+import { STARVED_DISK_CHECK } from '../invariants/bounds.js';
 import { Verdicts } from '../invariants/verdicts.js';
 import type { Scenario } from './all.js';
 import { outlasting, type Choices, type Plan, type Setting } from './plan.js';
@@ -133,7 +134,10 @@ export function silentPgcm(plan: Plan): Scenario {
   ]);
   // An idle primary would be replaced before its queue is full.
   const after = plan.between(0, setting.isIdle ? 20_000 : 60_000) + setting.silence * plan.between(0, 1);
-  const second = { ...plan.inTurn(WHILE_SILENT), after, lasts: plan.duration(setting) };
+  const aim = plan.inTurn(WHILE_SILENT);
+  // A starved pgcm notices a hang late. The fault must outlast that bound too, or the bound would never be checked.
+  const isSeenLate = fault === 'starved pgcm' && ['hanging disk', 'frozen PostgreSQL'].includes(aim.fault);
+  const second = { ...aim, after, lasts: plan.duration(setting) + (isSeenLate ? STARVED_DISK_CHECK : 0) };
   return scenario(setting, [{ fault, at: 'primary', after: 0, lasts: after + second.lasts + 5_000 }, second]);
 }
 

@@ -1,3 +1,4 @@
+import { describeFinding } from '../domain/checks/finding.js';
 import type { Milliseconds } from '../domain/time.js';
 import {
   end,
@@ -54,12 +55,15 @@ export function untilMoved(world: World<MovingOperation>, wanted = ''): Next | u
 }
 
 /** The operation after a run of `pgcm failover`. */
-export function withResult(run: SwitchoverRun, { ending, failure }: SwitchoverResult): MovingOperation {
+export function withResult(
+  run: SwitchoverRun,
+  { ending, failure, losses }: SwitchoverResult,
+): MovingOperation {
   switch (run.kind) {
     case 'switchover':
-      return { ...run.operation, ending, failure: failure || MOVED_BACK };
+      return { ...run.operation, ending, losses, failure: failure || MOVED_BACK };
     case 'trial':
-      return { ...run.operation, failure, isTried: true };
+      return { ...run.operation, failure, losses, isTried: true };
     case 'rehearsal':
       return { ...run.operation, failure, rehearsed: run.of };
   }
@@ -80,13 +84,17 @@ export function moveNote({ operation, primary }: World<MovingOperation>): string
 }
 
 /**
- * Refuses an operation whose switchover would be refused.
+ * Refuses an operation whose switchover would be refused. A restart can do without a move, so `operation.losses` are
+ * left to its planner.
  * @param except the members whose problems the operation may cure before its switchover. '' is the whole cluster.
  */
 export function untilTried(world: World<MovingOperation>, except: readonly string[]): Next | undefined {
   if (!world.operation.isTried) return { kind: 'trial', operation: world.operation, except };
-  const { failure } = world.operation;
-  if (failure === '') return undefined;
+  const { kind, failure, losses } = world.operation;
+  if (failure === '') {
+    if (losses === undefined || kind === 'restart') return undefined;
+    return end('refused', `the primary could not be moved: ${losses.map(describeFinding).join('; ')}`);
+  }
   const advice = 'To accept such a problem, move the primary yourself: pgcm failover --force';
   return end('refused', `the primary could not be moved: ${failure}. ${advice}`);
 }

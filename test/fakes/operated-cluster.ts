@@ -23,6 +23,7 @@ import {
   decodeOperation,
 } from '../../src/adapters/etcd/stores/operations/operation-format.js';
 import { storedOperation } from '../support/operations.js';
+import { describeFinding, type Finding } from '../../src/domain/checks/finding.js';
 import { withResult } from '../../src/operations/phases.js';
 
 interface Member {
@@ -50,6 +51,8 @@ export class SimulatedCluster {
   failures: SwitchoverResult[] = [];
   /** What the checks of a switchover refuse. */
   refusals: { readonly subject: string; readonly text: string }[] = [];
+  /** What a move would lose without consent. */
+  losses: readonly Finding[] = [];
   /** What the rehearsal finds about a member that was restarted. */
   spoilt = '';
   /** These members wait for a restart because of an earlier change, or an update. */
@@ -179,10 +182,14 @@ export class SimulatedCluster {
       run.kind === 'trial'
         ? (this.refusals.find(({ subject }) => !run.except.includes(subject))?.text ?? '')
         : this.spoilt;
-    return { ending: failure === '' ? 'done' : 'refused', failure };
+    const losses = run.kind === 'trial' && this.losses.length > 0 && { losses: this.losses };
+    return { ending: failure === '' ? 'done' : 'refused', failure, ...losses };
   }
 
   #switchOver(to: string): SwitchoverResult {
+    const { losses } = this;
+    if (losses.length > 0)
+      return { ending: 'refused', failure: losses.map(describeFinding).join('; '), losses };
     const result = this.failures.shift() ?? { ending: 'done', failure: '' };
     if (result.ending === 'refused' || result.ending === 'failed') return result;
     this.actions.push(`switchover ${to}`);

@@ -15,7 +15,7 @@ import { programFile } from '../../util/files/package-root.js';
 import { parseCommandLine } from '../parse.js';
 import { switchoverPlan } from '../text/json.js';
 import { switchoverArguments } from './switchover-flags.js';
-import { describeFinding, type Finding } from '../../domain/checks/finding.js';
+import { describeFinding, isLoss, type Finding } from '../../domain/checks/finding.js';
 import type { SwitchoverOverrides } from '../../domain/operations/requests.js';
 
 /** Unlike a switchover, its dry run does not wait for a problem that ends by itself. */
@@ -62,12 +62,15 @@ async function whyRefused(
       spawnFailover(['--json', `--to=${to}`, '--dry-run=true'], options),
     );
     // If the checks cannot even run, the switchover itself reports that.
-    if (status !== exitStatus.refused) return DONE;
-    const { refusals } = switchoverPlan.parse(output, 'the output of pgcm failover');
+    if (status !== exitStatus.refused && status !== exitStatus.done) return DONE;
+    const { refusals, findings } = switchoverPlan.parse(output, 'the output of pgcm failover');
     // The job that such a dry run sees is the operation itself.
-    const lasting = refusals.filter((one) => one.kind !== 'other-job' && counts(one));
-    if (lasting.length === 0) return DONE;
-    if (monotonic() >= end) return { ending: 'refused', failure: lasting.map(describeFinding).join('; ') };
+    const lasting = refusals.filter((one) => one.kind !== 'other-job' && !isLoss(one) && counts(one));
+    const losses = to === '' ? [...refusals, ...findings].filter(isLoss) : [];
+    const found = losses.length === 0 ? DONE : { ...DONE, losses };
+    if (lasting.length === 0) return found;
+    if (monotonic() >= end)
+      return { ...found, ending: 'refused', failure: lasting.map(describeFinding).join('; ') };
     await setTimeout(TRIAL_INTERVAL, undefined, { ref: false });
   }
 }

@@ -19,6 +19,8 @@ export interface KindRow {
   readonly transient?: true;
   /** Whether work that stops a host or the cluster on purpose causes this. It then has no alert. */
   readonly planned?: true;
+  /** Whether a move of the primary loses the data that this names. */
+  readonly loses?: true;
   /** How long a switchover waits for it to end. */
   readonly wait?: Milliseconds;
 }
@@ -88,7 +90,7 @@ export const findingKinds = {
   slot: { status: 'note', switchover: 'notice', alert: 'warning' },
   'huge-pages': { status: 'note' },
   'left-slot': { status: 'note' },
-  'slot-not-ready': { status: 'note', switchover: 'target', wait: 20_000 },
+  'slot-not-ready': { status: 'note', switchover: 'target', wait: 20_000, loses: true },
   wraparound: { status: 'problem', switchover: 'notice', alert: 'critical', harms: 'spare' },
   'wraparound-stop': { status: 'problem', switchover: 'overridable', alert: 'critical', harms: 'writes' },
   // Configuration
@@ -186,11 +188,11 @@ export const findingKinds = {
   'session-aborted': { switchover: 'notice' },
   'not-prepared': { switchover: 'notice' },
   'forced-handover': { switchover: 'notice' },
-  'logical-slots': { switchover: 'notice' },
+  'logical-slots': { switchover: 'notice', loses: true },
   'base-backup': { switchover: 'notice' },
-  'unlogged-tables': { switchover: 'notice' },
-  'unlogged-sequences': { switchover: 'notice' },
-  'physical-slots': { switchover: 'notice' },
+  'unlogged-tables': { switchover: 'notice', loses: true },
+  'unlogged-sequences': { switchover: 'notice', loses: true },
+  'physical-slots': { switchover: 'notice', loses: true },
   statistics: { switchover: 'notice' },
   'half-done': { switchover: 'notice' },
   'direct-clients': { switchover: 'notice' },

@@ -25,6 +25,8 @@ export function finding(kind: FindingKind, subject: string, text: string, wayOut
 /** A harmless case of its kind. */
 export const notice: typeof finding = (...parts) => asNotice(finding(...parts));
 
+export const isLoss = ({ kind }: Finding): boolean => rowOf(kind).loses === true;
+
 export const asNotice = (found: Finding): Finding => ({ ...found, weight: 'notice' });
 
 /**

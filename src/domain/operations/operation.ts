@@ -1,3 +1,4 @@
+import type { Finding } from '../checks/finding.js';
 import type { Entitlement } from '../replication/entitlement.js';
 import type { Revision } from '../routing/route.js';
 import type { RestartFacts, Spec } from './spec.js';
@@ -200,8 +201,10 @@ export const idInAttempt = (attempt: string, unique: string): string =>
 
 export interface SwitchoverResult {
   readonly ending: SwitchoverEnding;
-  /** Empty if it is done. */
+  /** Empty if it is done, or if only `losses` are in the way of a trial. */
   readonly failure: string;
+  /** What the move would lose without consent. Omitted if nothing. */
+  readonly losses?: readonly Finding[];
 }
 
 /** The result of a switchover whose host has died, or that a failover has made needless. */

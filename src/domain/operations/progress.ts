@@ -1,3 +1,4 @@
+import type { Finding } from '../checks/finding.js';
 import type { OperationKind } from './requests.js';
 
 /** What the planner of each kind of operation needs to continue, on any host. An empty name means no member. */
@@ -67,6 +68,8 @@ export interface MoveProgress {
   readonly refusals: number | undefined;
   /** Whether the checks of a switchover have run as a trial. */
   readonly isTried: boolean;
+  /** What the last trial or switchover would have lost without consent. Undefined if nothing. */
+  readonly losses: readonly Finding[] | undefined;
 }
 
 /** The ending counts only until a planner clears the failure for the next switchover. */
@@ -137,6 +140,7 @@ const NOT_MOVED: MoveProgress = {
   ending: undefined,
   refusals: undefined,
   isTried: false,
+  losses: undefined,
 };
 
 export const NO_PROGRESS: Readonly<KindProgress> = {

@@ -54,6 +54,7 @@ export const EMPTY_FIELDS: KindFields = {
   failure: '',
   ending: undefined,
   refusals: undefined,
+  losses: undefined,
   obstacles: undefined,
   script: undefined,
 };
@@ -72,6 +73,7 @@ const move: Format<MoveProgress> = {
   failure: 'field',
   ending: 'field',
   refusals: 'field',
+  losses: 'field',
 };
 
 const specChange = {

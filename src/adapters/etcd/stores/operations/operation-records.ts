@@ -19,6 +19,7 @@ import {
   text,
 } from '../json-record.js';
 import { StoredRecord } from '../stored-record.js';
+import { finding } from '../switchover/history-store.js';
 import { upgraded, upgradePlan } from './upgrade-records.js';
 import { decodeOperation, encodeOperation } from './operation-format.js';
 import { results, switchoverEndings } from '../../../../domain/operations/progress.js';
@@ -146,6 +147,7 @@ const storedOperation = object({
   failure: text(4_000, 'Why the last switchover has failed.'),
   ending: openChoice(switchoverEndings, 'How that switchover has ended. Omitted before.').optional(),
   refusals: count('How often a refused switchover was tried again. Omitted at first.').optional(),
+  losses: list(finding, 20, 'What a move would lose without consent. Omitted if nothing.').optional(),
   obstacles: count('How many obstacles the checks of an upgrade have found. Otherwise omitted.').optional(),
   script: z
     .array(z.string().regex(/^\P{Cc}*$/u))

@@ -3,6 +3,7 @@ import { rowOf } from '../domain/checks/finding-kinds.js';
 import type { Finding } from '../domain/checks/finding.js';
 import type { Coordination } from '../domain/cluster/coordination.js';
 import { running, stuckOn, type Order } from '../domain/operations/operation.js';
+import { holdsClients } from '../domain/operations/upgrade.js';
 
 /** The phases of a major upgrade in which clients are paused, and the members stop and start. */
 const PAUSED_PHASES: readonly string[] = ['pause', 'convert', 'start', 'warm', 'resume'];
@@ -37,7 +38,9 @@ export function plannedIn(known: Partial<Coordination>): (found: Finding) => boo
     ...(turn === undefined ? [] : [turn.host]),
   ];
   const hosts = hostsOf({ subject: away.join(', ') });
-  const isOutage = ordered('halt', 'swap', 'convert', 'restart-primary').length > 0 || isUpgradePause(known);
+  const isPaused =
+    isUpgradePause(known) || (operation && stuckOn(operation) === undefined && holdsClients(operation));
+  const isOutage = ordered('halt', 'swap', 'convert', 'restart-primary').length > 0 || isPaused === true;
   const hasNoStandby = away.length > 0 && members.filter(({ name }) => !away.includes(name)).length < 2;
   return (found) => {
     if (rowOf(found.kind).planned !== true) return false;

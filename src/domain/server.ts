@@ -355,3 +355,15 @@ export interface OldPrimary {
   /** Set if the last `shutDown` was not clean, and the cause is known. */
   readonly lastCut?: CutShutdown | undefined;
 }
+
+/** The local PostgreSQL after its shutdown as the primary. */
+export interface StoppedPrimary {
+  /** The shutdown checkpoint. Undefined unless PostgreSQL has last run as a primary, and has shut down cleanly. */
+  cleanShutdown(signal: AbortSignal): Promise<TimelineSwitch | undefined>;
+
+  /** How far that member has WAL. Undefined unless it is a standby. */
+  receivedBy(standby: Upstream, signal: AbortSignal): Promise<bigint | undefined>;
+
+  /** Starts PostgreSQL without a recovery, so it keeps its timeline and its unlogged tables. The barrier blocks commits. */
+  start(signal: AbortSignal): Promise<void>;
+}

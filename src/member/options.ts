@@ -9,7 +9,7 @@ import type { LastKnownStore } from '../domain/replication/last-known.js';
 import type { LocalRoles, LoginProbes } from '../domain/replication/local-role.js';
 import type { MemberWal } from '../domain/replication/own-wal.js';
 import type { ReplicationControl } from '../domain/replication/replication.js';
-import type { OldPrimary, Server } from '../domain/server.js';
+import type { OldPrimary, Server, StoppedPrimary } from '../domain/server.js';
 import type { Registration } from '../domain/stores.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { OrdersOptions } from './act/orders.js';
@@ -31,7 +31,11 @@ import type { ImportKeeperOptions } from '../operations/import/keeper.js';
 export interface MemberOptions {
   /** This member, as it appears in the member list in etcd. */
   readonly self: ListedMember;
-  readonly server: Server & { readonly archive: ArchiveKeeping; readonly oldPrimary: OldPrimary };
+  readonly server: Server & {
+    readonly archive: ArchiveKeeping;
+    readonly oldPrimary: OldPrimary;
+    readonly stoppedPrimary: StoppedPrimary;
+  };
   /** @param onEnd called when pgcm loses its connection to the local PostgreSQL because of a shutdown or crash */
   readonly local: (onEnd: () => void) => LocalRoles;
   readonly wal: MemberWal;

@@ -56,7 +56,9 @@ const RESTART_PATIENCE: Milliseconds = 15_000;
 
 /** The primary that this operation restarts in place. Its standbys may have the fault that the restart is to cure. */
 const inPlace = (operation: Operation | undefined): string | undefined =>
-  operation?.kind === 'restart' && operation.phase === 'alone' ? operation.from : undefined;
+  operation?.kind === 'restart' && ['alone', 'in-place'].includes(operation.phase)
+    ? operation.from
+    : undefined;
 
 /** Changes with the phase of the running operation, and whenever a restart in place advances. */
 function stageOf(known: Coordination | undefined): string {
@@ -158,10 +160,15 @@ export class SharedState {
     const operation = running(this.#coordination?.operations);
     const primary = this.trusted?.primary ?? '';
     const report = this.report(primary);
-    if (inPlace(operation) === primary && report !== undefined && report.problem === undefined)
+    // Behind a pause, a start that has failed is tried again with the last working settings.
+    const isHopeful = report !== undefined && (report.problem === undefined || holdsClients(operation));
+    if (inPlace(operation) === primary && isHopeful)
       return monotonic() - this.#phaseSince < RESTART_PATIENCE ? primary : undefined;
-    const isExpected = holdsClients(operation) && operation?.phase !== 'pause' && report !== undefined;
-    return isExpected && monotonic() - this.#phaseSince < TARGET_PATIENCE ? primary : undefined;
+    const isUpgrading =
+      operation?.kind === 'upgrade' && holdsClients(operation) && operation.phase !== 'pause';
+    return isUpgrading && report !== undefined && monotonic() - this.#phaseSince < TARGET_PATIENCE
+      ? primary
+      : undefined;
   }
 
   /** The member from which PostgreSQL should stream when it starts. */

@@ -144,7 +144,7 @@ function mayBeginAgain(world: World<KnownOperation>): boolean {
 }
 
 const lacksPrimary = ({ primary, operation }: World<KnownOperation>): boolean =>
-  primary === '' && !NEED_NO_PRIMARY.includes(operation.kind);
+  primary === '' && !NEED_NO_PRIMARY.includes(operation.kind) && !holdsClients(operation);
 
 function phaseFunction<K extends OperationKind>(
   kind: K,

@@ -14,6 +14,7 @@ import {
   rankOf,
   type Spec,
 } from '../../src/domain/operations/spec.js';
+import { holdsClients, type PauseState } from '../../src/domain/operations/upgrade.js';
 import { plan } from '../../src/operations/plan.js';
 import type { World, SwitchoverRun } from '../../src/operations/planning.js';
 import type { HostReport } from '../../src/domain/operations/upkeep.js';
@@ -59,12 +60,19 @@ export class SimulatedCluster {
   readonly unrelated = new Map<string, Partial<Answer>>();
   /** What the primary reports until it has restarted. Meanwhile no standby can connect to it. */
   unserved: string | undefined;
+  /** Why the clients cannot be paused for a restart in place. */
+  pauseProblem = '';
+  /** The primary does not start with this setting. */
+  primaryRejects = '';
   rival: Operation | undefined;
   turns = 0;
+  resumedAt = Infinity;
   readonly actions: string[] = [];
   readonly harms: string[] = [];
   readonly #members: Member[];
   #primary = 'a';
+  #timeline = 1;
+  #pause: PauseState = { kind: 'none' };
   #sync: string;
   /** As it is stored, so that a planner cannot rely on anything that the store would lose. */
   #operation!: StoredOperation;
@@ -72,6 +80,10 @@ export class SimulatedCluster {
   constructor(names = ['a', 'b', 'c']) {
     this.#members = names.map((name) => ({ name, off: 0, stopped: 0, limit: 100, used: new Set() }));
     this.#sync = names[1] ?? '';
+  }
+
+  get primary(): string {
+    return this.#primary;
   }
 
   get limits(): readonly number[] {
@@ -97,11 +109,30 @@ export class SimulatedCluster {
       if (next.kind === 'step')
         this.#operation = encodeOperation({ ...next.operation, steps: [...next.operation.steps, next.text] });
       else if ('operation' in next) this.#operation = encodeOperation(withResult(next, this.#resultOf(next)));
+      this.#holdClients(next.kind === 'pause');
       for (const member of this.#members) this.#act(member);
       this.hosts = this.hosts.map((host) => this.#restartServices(host));
       this.#chooseRoles();
     }
     return assert.fail(`the operation does not end in phase ${this.#operation.phase}`);
+  }
+
+  #holdClients(begins: boolean): void {
+    const ended = { kind: 'ended', problems: [], notices: [], elapsed: 0 } as const;
+    if (begins && this.pauseProblem !== '') this.#pause = { ...ended, problems: [this.pauseProblem] };
+    else if (begins) {
+      this.#pause = { kind: 'paused', elapsed: 0 };
+      this.actions.push('pause');
+    } else if (this.#pause.kind === 'paused' && !holdsClients(decodeOperation(this.#operation))) {
+      this.#pause = ended;
+      this.actions.push('resume');
+      this.resumedAt = this.turns;
+    }
+  }
+
+  #cannotStart(name: string): boolean {
+    const member = this.#member(name);
+    return name === this.#primary && member.stopped === 1 && this.primaryRejects in this.#wanted(member);
   }
 
   #restartServices(host: HostReport): HostReport {
@@ -139,6 +170,7 @@ export class SimulatedCluster {
       return;
     }
     for (const name of Object.keys(this.#wanted(member))) member.used.add(name);
+    if (this.#cannotStart(member.name)) return;
     if (member.stopped > 0 && (member.stopped -= 1) === 0) {
       member.limit = Math.max(this.#configured(member), this.#member(this.#primary).limit);
     }
@@ -202,11 +234,13 @@ export class SimulatedCluster {
     const member = this.#member(to);
     if (this.#operation.lowers && this.#operation.to === to) member.limit = this.#configured(member);
     [this.#primary, this.#sync] = [to, ''];
+    this.#timeline += 1;
   }
 
   #chooseRoles(): void {
     if (!this.#isUp(this.#primary)) {
-      const returns = this.#operation.phase === 'alone' && this.#member(this.#primary).off === 0;
+      const returns =
+        ['alone', 'in-place'].includes(this.#operation.phase) && this.#member(this.#primary).off === 0;
       if (this.#isUp(this.#sync) && !returns) this.#promote(this.#sync);
       return;
     }
@@ -232,12 +266,13 @@ export class SimulatedCluster {
           answer,
           readers,
           unserved,
+          problem: this.#cannotStart(name) ? 'it exits' : undefined,
           streams: state === 'standby',
           obeys: true,
         } as MemberReport;
       });
     return {
-      ...{ record: undefined, pause: { kind: 'none' }, trial: { kind: 'none' } },
+      ...{ record: undefined, pause: this.#pause, trial: { kind: 'none' } },
       ...{
         operation: decodeOperation(this.#operation),
         spec: this.spec,
@@ -250,7 +285,12 @@ export class SimulatedCluster {
       hosts: this.hosts,
       rival: this.rival,
       primary: this.#isUp(this.#primary) ? this.#primary : '',
-      ...{ lastPrimary: this.#primary, timeline: 1, highest: 1, now: new Date(0).toISOString() },
+      ...{
+        lastPrimary: this.#primary,
+        timeline: this.#timeline,
+        highest: this.#timeline,
+        now: new Date(0).toISOString(),
+      },
       entitled: this.#sync === '' ? [] : [this.#sync],
       isStrict: this.spec.syncMode === 'strict',
     };

@@ -38,6 +38,7 @@ const absences: Record<DecisionName, Absence> = {
   'ordered-rebuild': ordered,
   'ordered-restart': ordered,
   'ordered-restart-alone': ordered,
+  resume: 'in-place.ts covers it',
   halting: ordered,
   halted: ordered,
   upgrading: ordered,

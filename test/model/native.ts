@@ -63,6 +63,8 @@ function carryOut(world: World, state: State, id: MemberId, action: Action): rea
       return asksInVain(world, state, id) ? [] : claim(world, state, id);
     // The model does not need to simulate the actions below. upgrade.ts covers `settle`. A simulated standby connects by itself to a primary
     // that accepts writes. A member without data connects in the same way, and receives all data by streaming.
+    // in-place.ts covers `resume`.
+    case 'resume':
     case 'follow':
     case 'settle':
     case 'copy':

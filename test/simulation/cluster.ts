@@ -1,6 +1,8 @@
 import { setMaxListeners } from 'node:events';
 import type { Config } from '../../src/config/options.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
+import { finding } from '../../src/domain/checks/finding.js';
+import type { OperationPause } from '../../src/domain/operations/upgrade.js';
 import { describeError, PgcmError } from '../../src/domain/errors.js';
 import type { Operation, SwitchoverJob } from '../../src/domain/operations/operation.js';
 import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
@@ -10,7 +12,7 @@ import { keys, memberKeys, operationKeys } from '../../src/adapters/etcd/stores/
 import { operationRecord } from '../../src/adapters/etcd/stores/operations/operation-records.js';
 import { untilAborted } from '../../src/util/time/deadline.js';
 import { Ledger, writeDirectly, writeThrough, USUAL_WORKLOAD, type Workload } from './clients.js';
-import { create, moveForOperation, started, type Started } from './commands.js';
+import { create, moveForOperation, pauseForOperation, started, type Started } from './commands.js';
 import { API_PORT } from './fakes/api.js';
 import { FakeEtcd } from './fakes/etcd.js';
 import { BOUNCER_PORT, Pooler } from './fakes/pgbouncer.js';
@@ -46,6 +48,8 @@ export class Cluster {
   /** The member whose disk has lost WAL since the cluster was last whole. */
   forgetful: { own: Installation; since: number; timeline: number | undefined } | undefined;
   /** Whether somebody runs `pgcm rejoin` on a member that keeps commits. An ordinary failover needs nobody. */
+  /** Whether the trial of a restart finds unlogged tables. */
+  restartsInPlace = false;
   hasAdministrator = false;
 
   constructor(world: World, defaults: Config, shape: Shape = {}) {
@@ -163,6 +167,8 @@ export class Cluster {
         own,
         hasBouncer,
         switchover: (job: SwitchoverJob) => this.#switchover(own.host, job),
+        holdPause: (pause: OperationPause, onPaused: () => void) =>
+          this.command(own.host, 'failover', (command) => pauseForOperation(command, pause, onPaused)),
       };
       add(own.host, 'supervise', (process, signal) => runSupervise(site, process, signal));
       // This client is on the member's own host, so it also reaches a primary that is cut off.
@@ -178,6 +184,8 @@ export class Cluster {
 
   /** Like src/cli/switchover/switchover-child.ts, but without the dry runs before a move. */
   async #switchover(host: Host, job: SwitchoverJob): Promise<SwitchoverResult> {
+    if (job.kind === 'trial' && this.restartsInPlace)
+      return { ending: 'done', failure: '', losses: [finding('unlogged-tables', '', 'a table is unlogged')] };
     if (job.kind === 'trial' || job.kind === 'rehearsal') return { ending: 'done', failure: '' };
     const result = await this.command(host, 'failover', (command) => moveForOperation(command, job));
     return result ?? NO_REPORT;

@@ -1,6 +1,6 @@
 // `pgcm create`, `pgcm failover` and the request of an operation, with fake adapters.
 import { randomBytes, randomUUID } from 'node:crypto';
-import { wireSwitchover } from '../../src/cli/switchover/wiring.js';
+import { wireSwitchover, withFastPolls } from '../../src/cli/switchover/wiring.js';
 import { apiEndpoints, coordinationStore, entitlementStore, etcdOptions } from '../../src/daemons/parts.js';
 import type { Config } from '../../src/config/options.js';
 import type { Log } from '../../src/domain/log.js';
@@ -21,6 +21,8 @@ import { resultOf, resultOfAttempt } from '../../src/operations/switchover/attem
 import type { SwitchoverContext } from '../../src/operations/switchover/context.js';
 import { dryRun } from '../../src/operations/switchover/dry-run.js';
 import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
+import { holdPause } from '../../src/operations/switchover/upgrade-pause.js';
+import { PAUSE_GRACE, type OperationPause, type PauseState } from '../../src/domain/operations/upgrade.js';
 import { switchOverOrBack } from '../../src/operations/switchover/way-back.js';
 import { nodeApi } from './fakes/api.js';
 import { connectEtcd } from './fakes/etcd-client.js';
@@ -92,6 +94,19 @@ export async function moveForOperation(
   const sources = { lockView, history: new EtcdHistoryStore(etcd) };
   const report = await resultOfAttempt(sources, attempt, kind === 'move' ? begin : undefined, signal);
   return report === undefined ? NO_REPORT : resultOf(report);
+}
+
+/** The process that holds the clients while the primary restarts in place. */
+export async function pauseForOperation(
+  command: Started,
+  { id, limit }: OperationPause,
+  onPaused: () => void,
+): Promise<PauseState> {
+  const { etcd, log, signal } = command;
+  const config = { ...command.config, 'for-upgrade': id, 'pause-expiry': limit + PAUSE_GRACE };
+  const context = await contextOf({ ...command, config }, '', randomUUID());
+  const coordination = coordinationStore(etcd, withFastPolls(config), log);
+  return holdPause(context, { id, coordination }, onPaused, signal);
 }
 
 async function contextOf(command: Started, to: string, id: string): Promise<SwitchoverContext> {

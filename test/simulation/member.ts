@@ -25,6 +25,7 @@ import {
   type Login,
 } from './fakes/postgres-sessions.js';
 import { POSTGRES_PORT } from './fakes/postgres.js';
+import { pauserOf, type HoldPause } from './fakes/pauser.js';
 import { absent, quietParts, watchdog } from './left-out.js';
 import { logOf } from './world/unit.js';
 import type { Process } from './world/world.js';
@@ -34,6 +35,7 @@ export interface MemberSite {
   readonly own: Installation;
   readonly hasBouncer: boolean;
   readonly switchover: MemberOptions['operations']['switchover'];
+  readonly holdPause: HoldPause;
 }
 
 export async function runSupervise(site: MemberSite, process: Process, signal: AbortSignal): Promise<number> {
@@ -70,7 +72,7 @@ interface Adapters {
 }
 
 function nativeOptions(
-  { config, own, switchover }: MemberSite,
+  { config, own, switchover, holdPause }: MemberSite,
   { etcd, login, vitals, log }: Adapters,
 ): MemberOptions {
   const { world } = login;
@@ -103,7 +105,7 @@ function nativeOptions(
     countReaders: () => Promise.resolve({ sessions: 0, oldest: undefined }),
     operations: {
       switchover,
-      pauser: absent('pgcm upgrade'),
+      pauser: () => Promise.resolve(pauserOf(world, holdPause)),
       configurator: configuratorOf(own, login),
       memory: own.file(world, 'order'),
     },

@@ -51,6 +51,7 @@ export class Storm {
     cluster.hasAdministrator = true;
     const { random } = cluster.world;
     this.#kinds = random.shuffled(Object.entries(faults)).slice(0, Math.floor(random.between(3, 10)));
+    cluster.restartsInPlace = this.#kinds.length % 2 === 0;
   }
 
   async run(duration: number): Promise<void> {

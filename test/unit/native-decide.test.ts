@@ -79,6 +79,10 @@ describe("a member's next action", () => {
         { local: 'stopped' },
       ),
     ],
+    'a primary that has stopped for a restart in place does not become a standby, even without etcd': [
+      'resume',
+      all([{}, { record: 'unreadable' }], { local: 'stopped', mayResume: true }),
+    ],
     'a member of no cluster does not start': ['wait', [{ local: 'stopped', record: 'missing' }]],
     'a frozen postmaster is stopped': ['stop', all([...running, primary, lost], { isFrozen: true })],
     'the processes of a dead postmaster are stopped': [

@@ -14,6 +14,7 @@ import type {
   ReplayConflicts,
   Server,
   ServerState,
+  StoppedPrimary,
   Upstream,
   WalFetch,
 } from '../../domain/server.js';
@@ -66,6 +67,7 @@ import {
   unfinishedWork,
 } from './data/state-files.js';
 import { stop } from './process/stop.js';
+import { stoppedPrimary } from './process/stopped-primary.js';
 import { unsafeSettings } from './settings/unsafe-settings.js';
 import { ProgramWatch } from './process/program-watch.js';
 import { watchWork } from './process/work-watch.js';
@@ -85,6 +87,7 @@ const identityOf = ({ pid, started }: DataProcess): string => `${pid} ${started}
 export class PostgresServer implements Server {
   readonly archive: ArchiveKeeper;
   readonly oldPrimary: LocalOldPrimary;
+  readonly stoppedPrimary: StoppedPrimary;
   readonly conflicts: ReplayConflicts;
   readonly work: Server['work'];
   run: string | undefined;
@@ -116,6 +119,7 @@ export class PostgresServer implements Server {
     this.#log = log;
     this.archive = new ArchiveKeeper(options, log);
     this.oldPrimary = new LocalOldPrimary(options, () => this.#finishing.abort());
+    this.stoppedPrimary = stoppedPrimary(options, this.archive, log);
     this.conflicts = replayConflicts(options);
     this.work = watchWork(options.dataDirectory, ['startup', 'checkpointer']);
     this.#spare = new SpareConnection(options.local);

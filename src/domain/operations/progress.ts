@@ -21,7 +21,22 @@ export const phases = {
   maintain: ['begin', 'move', 'rejoin', 'spare', 'leave'],
   rebuild: ['begin', 'spare', 'copy', 'start'],
   reload: ['begin', 'standbys', 'primary'],
-  restart: ['begin', 'next', 'spare', 'standby', 'move', 'old-primary', 'alone', 'verify', 'hosts'],
+  restart: [
+    'begin',
+    'next',
+    'spare',
+    'standby',
+    'move',
+    'old-primary',
+    'alone',
+    'verify',
+    'hosts',
+    // If a move would lose something:
+    'pause',
+    'in-place',
+    'rejoin',
+    'resume',
+  ],
   restore: ['begin', 'prepare', 'halt', 'swap', 'start', 'follow', 'discard'],
   switchover: ['begin', 'move'],
   upgrade: [
@@ -115,6 +130,8 @@ export interface KindProgress {
       readonly settings: readonly string[];
       /** The standby whose promotion was rehearsed last. */
       readonly rehearsed: string;
+      /** The timeline of a primary that restarts in place. Any other means that it has not kept its role. */
+      readonly timeline: number | undefined;
     };
   restore: {
     /** The member that restores the data, and becomes the primary. */
@@ -150,7 +167,15 @@ export const NO_PROGRESS: Readonly<KindProgress> = {
   maintain: { ...NOT_MOVED, spared: '' },
   rebuild: { spared: '' },
   reload: {},
-  restart: { ...NOT_MOVED, spared: '', todo: [], lowers: false, settings: [], rehearsed: '' },
+  restart: {
+    ...NOT_MOVED,
+    spared: '',
+    todo: [],
+    lowers: false,
+    settings: [],
+    rehearsed: '',
+    timeline: undefined,
+  },
   restore: { to: '' },
   switchover: NOT_MOVED,
   upgrade: { from: '', spared: '', failure: '', obstacles: undefined },

@@ -5,9 +5,12 @@ import type { SwitchoverOverrides } from './requests.js';
 
 /** The phases in which clients must wait. */
 const HOLDING: readonly OperationOf<'upgrade'>['phase'][] = ['pause', 'convert', 'start', 'warm', 'undo'];
+const HOLDING_RESTART: readonly OperationOf<'restart'>['phase'][] = ['pause', 'in-place', 'rejoin'];
 
 export const holdsClients = (operation: Operation | undefined): boolean =>
-  operation?.kind === 'upgrade' && operation.outcome === undefined && HOLDING.includes(operation.phase);
+  operation?.outcome === undefined &&
+  ((operation?.kind === 'upgrade' && HOLDING.includes(operation.phase)) ||
+    (operation?.kind === 'restart' && HOLDING_RESTART.includes(operation.phase)));
 
 /** Whether the upgraded primary is about to accept its first commits. They all wait for a standby. */
 export const isStartingAnew = (operation: Operation | undefined): boolean =>

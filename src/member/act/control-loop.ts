@@ -22,6 +22,7 @@ import { NotCompared } from '../observe/wal/own-commits.js';
 import { becomePrimary, type PromotionOptions } from './promotion.js';
 import { ProgressText } from './progress.js';
 import type { ReaderDrain } from './reader-drain.js';
+import type { RestartInPlace } from './restart-in-place.js';
 import { mustStartSealed } from './repair-permits.js';
 import type { SettingsKeeper } from '../duties/settings-keeper.js';
 import { MAX_REPAIR_DELAY } from '../shared.js';
@@ -34,6 +35,7 @@ export interface ControlLoopOptions extends DataRepairOptions {
   readonly settings: Pick<SettingsKeeper, 'keep' | 'end'>;
   readonly promotion: PromotionOptions;
   readonly handover?: Pick<Handover, 'due' | 'shutDown'> | undefined;
+  readonly inPlace?: Pick<RestartInPlace, 'noteShutdown' | 'forget' | 'isPossible' | 'resume'> | undefined;
   readonly readers?: Pick<ReaderDrain, 'delaysStop'> | undefined;
   readonly upgrading?: Pick<Upgrading, 'keep' | 'settle'> | undefined;
 }
@@ -214,15 +216,16 @@ export class ControlLoop implements Service {
 
   /** A handover begins from the last view of a healthy primary, because a new look would make clients wait. */
   async #look(signal: AbortSignal): ReturnType<Observer['look']> {
-    const { observer, handover } = this.#options;
+    const { observer, handover, inPlace } = this.#options;
     const last = this.#view;
     this.#view = undefined;
     if (last?.isConfirmed === true && handover?.due !== undefined) {
       return { view: { ...last, isHandingOver: true }, local: this.#local };
     }
-    const found = await observer.look(signal);
-    this.#view = found.view;
-    return found;
+    const { view, local } = await observer.look(signal);
+    if (view.local !== 'stopped') inPlace?.forget();
+    this.#view = inPlace?.isPossible === true ? { ...view, mayResume: true } : view;
+    return { view: this.#view, local };
   }
 
   async #runIteration(signal: AbortSignal): Promise<Action> {
@@ -305,7 +308,7 @@ export class ControlLoop implements Service {
   }
 
   async #carryOut(action: Action, view: View, local: LocalView, signal: AbortSignal): Promise<void> {
-    const { member, store, server, shared, observer, orders } = this.#options;
+    const { member, store, server, shared, observer, orders, inPlace } = this.#options;
     const primary = shared.trusted?.primary ?? '';
     switch (action) {
       case 'wait':
@@ -318,6 +321,10 @@ export class ControlLoop implements Service {
         observer.stream.follows = from;
         return;
       }
+      case 'resume':
+        await orders?.beforeStart(view);
+        await withHeartbeat(this.#options.onIteration, inPlace?.resume(signal));
+        return;
       case 'stop':
         // The time of this entry counts as the end of the host's pause, so it comes before the stop.
         if (view.local === 'primary' && this.#wasConfirmed && !view.isConfirmed) this.#noteReplacement(view);
@@ -333,6 +340,7 @@ export class ControlLoop implements Service {
             // Without this checkpoint, the shutdown only takes longer.
             if (local.state === 'primary') await server.checkpoint(on).catch(() => on.throwIfAborted());
             await server.stop('fast', signal);
+            if (local.state === 'primary') await inPlace?.noteShutdown(signal);
           };
           await orders?.obey(stop, signal);
         } else await server.stop('fast', signal);

@@ -104,6 +104,8 @@ export interface View {
   readonly upgrade?: 'converting' | 'ended' | 'reserve' | undefined;
   /** This member sorts text otherwise than the last primary, and no administrator has accepted that. */
   readonly sortsOtherwise?: boolean;
+  /** This process has shut the primary down cleanly for a restart, and no other member has claimed its role since. */
+  readonly mayResume?: boolean;
   /** What an operation wants from this member. */
   readonly order?: Order['kind'] | undefined;
 }
@@ -111,6 +113,7 @@ export interface View {
 /**
  * - `wait`: change nothing.
  * - `start`: start PostgreSQL as a standby.
+ * - `resume`: start PostgreSQL as the primary, on its timeline.
  * - `stop`: stop PostgreSQL immediately. A later `start` action brings PostgreSQL back as a standby.
  * - `restart`: shut PostgreSQL down cleanly, and start it as a standby.
  * - `hand-over`: shut this primary down cleanly. If that takes too long, stop it immediately.
@@ -125,6 +128,7 @@ export interface View {
 export type Action =
   | 'wait'
   | 'start'
+  | 'resume'
   | 'stop'
   | 'restart'
   | 'hand-over'
@@ -226,6 +230,12 @@ export const decisions = [
     why: 'an administrator has ordered a new copy of the data',
   },
   {
+    name: 'resume',
+    when: { local: 'stopped', mayResume: true },
+    action: 'resume',
+    why: 'this primary restarts in place, which keeps its unlogged tables and slots',
+  },
+  {
     name: 'stopped',
     when: { local: 'stopped' },
     action: 'start',
@@ -271,7 +281,7 @@ export const decisions = [
     name: 'ordered-restart-alone',
     when: { local: 'primary', isConfirmed: true, order: 'restart-primary', isClaimed: false },
     action: 'restart',
-    why: 'an administrator has ordered a restart, and no standby can take over',
+    why: 'an administrator has ordered a restart in place',
   },
   {
     // PostgreSQL keeps running until a successor is confirmed. With a faulty disk, it might not start again.
@@ -351,7 +361,7 @@ export const decisions = [
     name: 'reserved',
     when: { isReserved: true },
     action: 'wait',
-    why: 'the target of a switchover gets the first chance to become the primary',
+    why: 'the target of a switchover, or a primary that restarts, gets the first chance to become the primary',
   },
   {
     name: 'backlog',

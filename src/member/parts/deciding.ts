@@ -1,5 +1,6 @@
 import { ControlLoop } from '../act/control-loop.js';
 import type { PromotionOptions } from '../act/promotion.js';
+import { RestartInPlace } from '../act/restart-in-place.js';
 import type { Acting } from './acting.js';
 import type { Common } from './common.js';
 import type { Observing } from './observing.js';
@@ -45,6 +46,8 @@ export function decidingParts(
       news.written.tell(reading);
     },
   };
+  const { onWritten } = promotion;
+  const inPlace = new RestartInPlace({ member, shared, store, onWritten, postgres: server.stoppedPrimary });
   const loop = new ControlLoop({
     member,
     shared,
@@ -54,6 +57,7 @@ export function decidingParts(
     store,
     promotion,
     handover,
+    inPlace,
     readers,
     log,
     director,

@@ -1,14 +1,12 @@
 import { accessCauses, isCuredByRestart } from '../../domain/checks/server-access.js';
 import { isShutOut } from '../../domain/checks/serving.js';
 import { THEN } from '../../domain/operations/operation.js';
-import { isPromotable, memberIn, withWorking } from '../../domain/operations/spec.js';
-import { describeChanges } from '../../domain/operations/spec-changes.js';
-import type { Milliseconds } from '../../domain/time.js';
+import { isPromotable, memberIn } from '../../domain/operations/spec.js';
 import { moveNote, stopEffect, SWITCHOVER_EFFECT } from '../phases.js';
 import { untilMoved, untilSpared, untilTried } from '../phases.js';
 import { leftOut, type WorldOf } from '../planning.js';
 import { active, answerOf, end, named, orders, present, refuseAbsent, reportOf } from '../planning.js';
-import { step, streams, successors, wait, waitAtMost, type Next, type Planner } from '../planning.js';
+import { step, streams, successors, wait, type Next, type Planner } from '../planning.js';
 import {
   lowersLimits,
   needingRestart,
@@ -17,20 +15,19 @@ import {
   followsChange,
 } from '../restart-needs.js';
 import { beginHosts, describeRestart, hostsToRestart, restartHosts } from '../restart-hosts.js';
-
-/** A shutdown, a start and the replay of the missed WAL can all be slow. */
-const RETURN_LIMIT: Milliseconds = 15 * 60_000;
-
-/** How long a member's host may be away during its restart. */
-const ABSENCE_LIMIT: Milliseconds = 120_000;
+import { done, failedStart, waitFor } from '../restart-waits.js';
+import { beginInPlace, describeInPlace, inPlace } from './restart-in-place.js';
 
 const ALONE_EFFECT = 'Running statements fail, and new ones wait';
 
 /**
- * `pgcm restart`: the standbys one at a time, and then a switchover, which restarts the old primary. A primary that admits
- * nobody goes first and in place, because no standby could connect to it again.
+ * `pgcm restart`: the standbys one at a time, and then a switchover, which restarts the old primary. If that would lose
+ * anything, the primary restarts in place, behind a pause. A primary that admits nobody
+ * goes first and in place, because no standby could connect to it again.
  */
 export const restart: Planner<'restart'> = {
+  ...inPlace,
+
   begin(world) {
     const { operation, primary, spec } = world;
     const resting = operation.members.find((name) => memberIn(spec, name).maintenance);
@@ -83,7 +80,9 @@ export const restart: Planner<'restart'> = {
     if (member !== world.primary)
       return step(world, 'spare', '', { spared: member, orders: orders(world, 'confirm', [world.primary]) });
     if (!goesFirst(world, [member]) && (!isAlone(world) || !world.operation.isForced))
-      return step(world, 'move', '', { from: member, to: '', failure: '' });
+      return wouldLose(world)
+        ? beginInPlace(world)
+        : step(world, 'move', '', { from: member, to: '', failure: '' });
     return step(world, 'alone', `restarting ${member}. ${ALONE_EFFECT}`, {
       from: member,
       to: member,
@@ -113,6 +112,8 @@ export const restart: Planner<'restart'> = {
   },
 
   move(world) {
+    // The switchover has found something that its trial had not.
+    if (wouldLose(world) && world.primary === world.operation.from) return beginInPlace(world);
     const next = untilMoved(world);
     if (next === undefined) return step(world, 'old-primary', moveNote(world));
     // The switchover also fails if the old primary does not start with the new settings. Then these must go back.
@@ -165,6 +166,8 @@ function refuseObstacles(world: WorldOf<'restart'>, todo: readonly string[]): Ne
   });
   return found.length === 0 ? undefined : end('refused', `${found.join('. ')}. Correct that, or add --force`);
 }
+
+const wouldLose = (world: WorldOf<'restart'>): boolean => world.operation.losses !== undefined;
 
 const isAlone = (world: WorldOf<'restart'>): boolean => successors(world).length === 0;
 
@@ -228,6 +231,7 @@ function describe(world: WorldOf<'restart'>, todo: readonly string[]): string {
   const lines = todo.map((name) => {
     if (name !== world.primary) return `restart ${name}. ${stopEffect(world, name)}`;
     if (isAlone(world) || goesFirst(world, todo)) return `restart ${name} in place. ${ALONE_EFFECT}`;
+    if (wouldLose(world)) return `restart ${describeInPlace(world)}`;
     return `move the primary away from ${name}, which restarts it. ${SWITCHOVER_EFFECT}`;
   });
   if (todo.includes(world.primary) && lowersLimits(world) && !isAlone(world)) {
@@ -241,16 +245,6 @@ function describe(world: WorldOf<'restart'>, todo: readonly string[]): string {
 function untilAllRun(world: WorldOf<'restart'>): Next | undefined {
   const down = scope(world).find((name) => name !== world.primary && !streams(world, name));
   return down === undefined || world.operation.isForced ? undefined : waitFor(world, down, 'streams again');
-}
-
-function done(world: WorldOf<'restart'>, member: string): Next {
-  const todo = world.operation.todo.filter((name) => name !== member);
-  return step(world, 'next', `${member} is back`, { todo, spared: '' });
-}
-
-function waitFor(world: WorldOf<'restart'>, member: string, what: string): Next {
-  const limit = reportOf(world, member) === undefined ? ABSENCE_LIMIT : RETURN_LIMIT;
-  return waitAtMost(world, limit, `${member} ${what}`, [member]);
 }
 
 function untilBack(world: WorldOf<'restart'>, member: string): Next {
@@ -272,18 +266,4 @@ function untilRehearsed(world: WorldOf<'restart'>, member: string): Next | undef
     `${member} runs again, but could not take over: ${operation.failure}. pgcm restarts no other member. ` +
       `If the cure needs a restart, run: pgcm restart ${member}`,
   );
-}
-
-/** Goes back to the last working settings if the member does not start. */
-function failedStart(world: WorldOf<'restart'>, member: string): Next | undefined {
-  const { state, problem } = reportOf(world, member) ?? {};
-  if (state !== 'stopped' || problem === undefined) return undefined;
-  const { spec, operation } = world;
-  const restored = withWorking(spec, operation.settings);
-  const changes = describeChanges(spec, restored);
-  const why = `${member} does not start: ${problem}`;
-  if (changes.length === 0)
-    return end('stopped', `${why}. pgcm restarts no other member, and keeps trying this one`);
-  const text = `${why}. pgcm has restored the last working settings (${changes.join('; ')}), and starts it with them`;
-  return end('undone', text, { ...restored, revision: spec.revision + 1 });
 }

@@ -12,6 +12,7 @@ import type {
   NewTimeline,
   ServerState,
   ServerWork,
+  StoppedPrimary,
   Upstream,
 } from '../../../src/domain/server.js';
 import type { Configurator } from '../../../src/domain/operations/spec.js';
@@ -49,9 +50,9 @@ export class Installation {
     return this.#postmaster?.process.state === 'dead' ? undefined : this.#postmaster;
   }
 
-  launch(world: World, data: Data): Postmaster {
+  launch(world: World, data: Data, inRecovery = true): Postmaster {
     this.starts += 1;
-    return (this.#postmaster = new Postmaster(new Process(world, this.host, 'postgres'), data));
+    return (this.#postmaster = new Postmaster(new Process(world, this.host, 'postgres'), data, inRecovery));
   }
 
   file<T>(
@@ -74,6 +75,20 @@ export class FakeServer implements Server, OldPrimary {
     run: (_standing: unknown, signal: AbortSignal): Promise<void> => untilAborted(signal),
   };
   readonly oldPrimary: OldPrimary = this;
+  readonly stoppedPrimary: StoppedPrimary = {
+    cleanShutdown: async (signal) => {
+      await this.#spend(1, 10, signal);
+      const { shutdown } = this.#own.data ?? {};
+      return shutdown && { timeline: shutdown.timeline, position: positionOf(shutdown.end - 1) };
+    },
+    receivedBy: ({ address }, signal) =>
+      askOnce(
+        { ...this.#login, address },
+        ({ inRecovery, data }) => (inRecovery ? positionOf(data.last.end) : undefined),
+        signal,
+      ),
+    start: (signal) => this.#start(undefined, false, signal),
+  };
   run: string | undefined;
   readonly #own: Installation;
   readonly #login: Login;
@@ -132,12 +147,16 @@ export class FakeServer implements Server, OldPrimary {
     }
   }
 
-  async start(from: Upstream | undefined, signal: AbortSignal): Promise<void> {
+  start(from: Upstream | undefined, signal: AbortSignal): Promise<void> {
+    return this.#start(from, true, signal);
+  }
+
+  async #start(from: Upstream | undefined, inRecovery: boolean, signal: AbortSignal): Promise<void> {
     await this.#spend(10, 60, signal);
     const data = this.#requireStopped();
     if (data === undefined || data.isUnfinished) throw new PgcmError('conflict', 'there is no usable data');
     [data.names, data.upstream] = [barrierAround([]), from?.address];
-    const postmaster = this.#own.launch(this.#login.world, data);
+    const postmaster = this.#own.launch(this.#login.world, data, inRecovery);
     const isReady = (): boolean => {
       if (postmaster !== this.#own.postmaster) throw new PgcmError('unavailable', 'PostgreSQL has died');
       return postmaster.state === 'running';

@@ -33,6 +33,8 @@ export class Data {
   upstream: string | undefined;
   configuration: Configuration = { revision: 0, settings: {}, hba: [] };
   isUnfinished = false;
+  /** Set from a clean shutdown of a primary until the next start. */
+  shutdown: WalRecord | undefined;
 
   constructor(system: string, wal: WalRecord[] = [{ timeline: 1, end: 1, previous: undefined }]) {
     this.system = system;
@@ -100,7 +102,7 @@ export class Postmaster {
   /** The settings at the start. */
   readonly settings: Configuration['settings'];
   state: 'starting' | 'running' | 'stopping' = 'starting';
-  inRecovery = true;
+  inRecovery: boolean;
   hasShutDown = false;
   /** The value that sessions see. */
   names: string;
@@ -116,7 +118,9 @@ export class Postmaster {
   #flushed: number;
   #isFlushing = false;
 
-  constructor(process: Process, data: Data) {
+  constructor(process: Process, data: Data, inRecovery = true) {
+    this.inRecovery = inRecovery;
+    data.shutdown = undefined;
     this.process = process;
     this.data = data;
     this.settings = data.configuration.settings;
@@ -241,7 +245,7 @@ export class Postmaster {
     this.#disconnect(Infinity);
     await process.sleep(process.world.span(5, process.world.chance(0.1) ? 4_000 : 100));
     await process.flush(FLUSHES.checkpoint);
-    if (!this.inRecovery) this.write();
+    if (!this.inRecovery) this.data.shutdown = this.write();
     this.hasShutDown = true;
     while ([...this.senders].some(({ flushed }) => flushed !== this.data.last.end)) await process.sleep(2);
     process.note('has shut down');

@@ -3,6 +3,15 @@ import { coordinationStore } from '../../../src/daemons/parts.js';
 import { expect, type Stage } from './stage.js';
 
 export async function rollingRestart(stage: Stage): Promise<void> {
+  const { cluster } = stage;
+  await restartAll(stage);
+  const timeline = cluster.record?.timeline;
+  cluster.restartsInPlace = true;
+  await restartAll(stage);
+  expect(cluster.record?.timeline === timeline, 'a restart in place promotes nobody');
+}
+
+async function restartAll(stage: Stage): Promise<void> {
   const { members, ledger } = stage.cluster;
   const [before, { errors }] = [members.map(({ postmaster }) => postmaster), ledger];
   await stage.operate({ kind: 'restart', summary: 'restart', flags: [] });

@@ -11,6 +11,8 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { until } from '../../../util/time/until.js';
 import { forgetAcknowledgements } from '../archive/backup-archive.js';
 import { readControlFile, type DataControlFile } from '../data/control-file.js';
+import { replaceDurably } from '../files.js';
+import { removeFile } from '../../../util/files/folders.js';
 import { returnLogs } from '../disk/own-logs.js';
 import { trimCutFork } from '../wal/cut-fork.js';
 import { removeUnfitHistories } from '../wal/histories.js';
@@ -38,6 +40,10 @@ import { removeStalePidFile } from './pid-file.js';
  * error, and the caller has to check again later.
  */
 const STARTUP_LIMIT: Milliseconds = 5_000;
+
+/** PostgreSQL looks for standby.signal only after it has set up its shared memory, and the file must be absent until then. */
+const PRIMARY_STARTUP_LIMIT: Milliseconds = 120_000;
+
 const POLL_INTERVAL: Milliseconds = 5;
 
 /** The size of two WAL files. With less free space, PostgreSQL would soon crash. */
@@ -88,12 +94,33 @@ export async function startForPromotion(
   await run(options, how, { ...(await startSettings(options, control, signal)), hot_standby: 'off' }, signal);
 }
 
+/** Starts a primary that has shut down cleanly. See `StoppedPrimary.start`. */
+export async function startAsPrimary(options: ServerOptions, log: Log, signal: AbortSignal): Promise<void> {
+  const how = await prepareLaunch(options, log, signal);
+  const settings = await startSettings(options, undefined, signal);
+  await makeStandby(options, undefined);
+  const file = join(options.dataDirectory, 'standby.signal');
+  await removeFile(file);
+  try {
+    await run(options, how, settings, signal, PRIMARY_STARTUP_LIMIT);
+  } finally {
+    await replaceDurably(file, '');
+  }
+}
+
 async function prepare(
   options: ServerOptions,
   from: Upstream | undefined,
   log: Log,
   signal: AbortSignal,
 ): Promise<Launch> {
+  const how = await prepareLaunch(options, log, signal);
+  await prepareWal(options, from, log, signal);
+  await makeStandby(options, from);
+  return how;
+}
+
+async function prepareLaunch(options: ServerOptions, log: Log, signal: AbortSignal): Promise<Launch> {
   const { dataDirectory } = options;
   // Kill leftover processes. Children of an earlier postmaster could still acknowledge commits, and an orphaned
   // pg_rewind could still change the data.
@@ -108,8 +135,6 @@ async function prepare(
   const how = await launchOf(options, log, signal);
   await forgetAcknowledgements(options);
   await removeStalePidFile(options);
-  await prepareWal(options, from, log, signal);
-  await makeStandby(options, from);
   return how;
 }
 
@@ -119,13 +144,14 @@ async function run(
   how: Launch,
   settings: Settings,
   signal: AbortSignal,
+  limit = STARTUP_LIMIT,
 ): Promise<boolean> {
   const { dataDirectory } = options;
   const output = await StartupLog.begin(options);
   const postmaster = findProcess(await launch(options, how, settings));
   if (postmaster === undefined) throw await output.failure();
   await rememberPostmaster(options, postmaster);
-  const acceptsConnections = await untilReady(options, postmaster, output, signal);
+  const acceptsConnections = await untilReady(options, postmaster, output, limit, signal);
   if (await output.lacksAddress()) {
     await killProcesses(dataDirectory, KILL_LIMIT, signal);
     throw portInUse(options);
@@ -217,11 +243,12 @@ async function launch(
   }
 }
 
-/** Waits until PostgreSQL accepts connections. Returns false if it is still starting after STARTUP_LIMIT. */
+/** Waits until PostgreSQL accepts connections. Returns false if it is still starting after `limit`. */
 function untilReady(
   options: ServerOptions,
   postmaster: DataProcess,
   output: StartupLog,
+  limit: Milliseconds,
   signal: AbortSignal,
 ): Promise<boolean> {
   const hasStarted = async (): Promise<boolean> => {
@@ -229,11 +256,7 @@ function untilReady(
     if (!isAlive(postmaster)) throw await output.failure();
     return false;
   };
-  return until(
-    hasStarted,
-    { what: 'starting PostgreSQL', every: POLL_INTERVAL, limit: STARTUP_LIMIT },
-    signal,
-  );
+  return until(hasStarted, { what: 'starting PostgreSQL', every: POLL_INTERVAL, limit }, signal);
 }
 
 async function isReady(dataDirectory: string, { pid }: DataProcess): Promise<boolean> {

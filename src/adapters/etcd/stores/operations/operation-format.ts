@@ -30,6 +30,7 @@ interface KindFields extends Omit<MoveProgress, 'isTried'> {
   readonly settings: readonly string[];
   readonly spared: string;
   readonly lowers: boolean;
+  readonly timeline: number | undefined;
   readonly obstacles: number | undefined;
   readonly script: readonly string[] | undefined;
 }
@@ -51,6 +52,7 @@ export const EMPTY_FIELDS: KindFields = {
   from: '',
   to: '',
   lowers: false,
+  timeline: undefined,
   failure: '',
   ending: undefined,
   refusals: undefined,
@@ -125,6 +127,7 @@ const formats: { readonly [K in OperationKind]: Format<CommonFlags & KindRequest
     spared: 'field',
     todo: 'field',
     lowers: 'field',
+    timeline: 'field',
     settings: 'field',
     ...specChange,
   },

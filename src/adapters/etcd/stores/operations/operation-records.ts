@@ -143,6 +143,7 @@ const storedOperation = object({
   from: nameOrNone('The primary that the operation moves away.'),
   to: nameOrNone('Its successor.'),
   lowers: flag('Whether the promotion lowers limits such as max_connections.'),
+  timeline: count('The timeline of a primary that restarts in place. Otherwise omitted.').optional(),
   settings: settingNames('The settings that wait for a restart.'),
   failure: text(4_000, 'Why the last switchover has failed.'),
   ending: openChoice(switchoverEndings, 'How that switchover has ended. Omitted before.').optional(),

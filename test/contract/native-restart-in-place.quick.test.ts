@@ -1,0 +1,66 @@
+import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { closeClients } from './etcd-support.js';
+import type { NativeMember } from './native-member.js';
+import { operatedCluster, type OperatedCluster } from './native-operated.js';
+import { becomeServerUser } from './server-process.js';
+
+becomeServerUser();
+
+describe('a restart of a cluster whose primary has what no standby has', () => {
+  let operated: OperatedCluster;
+  let primary: NativeMember;
+  before(async () => {
+    operated = await operatedCluster('wal_level = logical\nmax_connections = 60\n');
+    primary = await operated.cluster.primary();
+    await primary.ask('CREATE UNLOGGED TABLE carts AS SELECT generate_series(1, 1000) AS id');
+    await primary.ask(`SELECT pg_create_logical_replication_slot('feed', 'pgoutput')`);
+  });
+  after(async () => {
+    closeClients();
+    await operated.remove();
+  });
+
+  async function pgcm(status: number, ...args: string[]): Promise<string> {
+    const { stdout, stderr, status: got } = await primary.pgcm(...args);
+    assert.equal(got, status, `${stdout}${stderr}\n${operated.cluster.story()}`);
+    return stdout + stderr;
+  }
+
+  async function keepsEverything(work: () => Promise<unknown>): Promise<void> {
+    const { cluster } = operated;
+    const { timeline } = (await cluster.record()) ?? assert.fail();
+    const { postmaster } = primary;
+    await work();
+    await cluster.isComplete();
+    assert.notEqual(primary.postmaster, postmaster);
+    assert.equal(await primary.ask('SELECT count(*)::int FROM carts'), 1000);
+    assert.equal(await primary.ask(`SELECT slot_name FROM pg_replication_slots WHERE plugin > ''`), 'feed');
+    assert.equal((await cluster.record())?.timeline, timeline);
+    assert.ok(existsSync(join(primary.data, 'standby.signal')));
+  }
+
+  it('names them in its dry run, and keeps them', async () => {
+    const plan = await pgcm(0, 'restart', '--dry-run');
+    for (const expected of [/in place/, /postgres\.public\.carts/, /feed/]) assert.match(plan, expected);
+    await keepsEverything(() => pgcm(0, 'restart'));
+  });
+
+  it('keeps them while it lowers a limit on all members', async () => {
+    await keepsEverything(() => pgcm(0, 'config', 'set', 'max_connections=50', '--restart'));
+    for (const member of operated.cluster.members)
+      assert.equal(await member.ask('SHOW max_connections'), '50');
+  });
+
+  it('keeps them if only the primary does not start with a new setting', async () => {
+    for (const number of [1, 2, 3, 4])
+      await primary.ask(`SELECT pg_create_physical_replication_slot('p${number}')`);
+    // The primary has seven slots, and each standby two.
+    await keepsEverything(async () => {
+      const said = await pgcm(4, 'config', 'set', 'max_replication_slots=6', '--restart');
+      assert.match(said, /does not start.*restored the last working settings/s);
+    });
+  });
+});

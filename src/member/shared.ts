@@ -19,7 +19,7 @@ import { running, sparedBy, type Operation } from '../domain/operations/operatio
 import type { Upstream } from '../domain/server.js';
 import { memberIn, rankOf, type MemberSpec, type SyncPolicy } from '../domain/operations/spec.js';
 import type { Milliseconds } from '../domain/time.js';
-import { holdsClients, isStartingAnew } from '../domain/operations/upgrade.js';
+import { holdsClients, isStartingAnew, RESTART_PAUSE } from '../domain/operations/upgrade.js';
 import { monotonic } from '../util/time/clock.js';
 import { WaitingClients } from '../util/tasks/waiting-clients.js';
 
@@ -160,10 +160,12 @@ export class SharedState {
     const operation = running(this.#coordination?.operations);
     const primary = this.trusted?.primary ?? '';
     const report = this.report(primary);
-    // Behind a pause, a start that has failed is tried again with the last working settings.
-    const isHopeful = report !== undefined && (report.problem === undefined || holdsClients(operation));
-    if (inPlace(operation) === primary && isHopeful)
-      return monotonic() - this.#phaseSince < RESTART_PATIENCE ? primary : undefined;
+    if (inPlace(operation) === primary && report !== undefined) {
+      // Behind a pause, a start that has failed is tried again with the last working settings.
+      const unpaused = report.problem === undefined ? RESTART_PATIENCE : 0;
+      const patience = holdsClients(operation) ? RESTART_PAUSE : unpaused;
+      return monotonic() - this.#phaseSince < patience ? primary : undefined;
+    }
     const isUpgrading =
       operation?.kind === 'upgrade' && holdsClients(operation) && operation.phase !== 'pause';
     return isUpgrading && report !== undefined && monotonic() - this.#phaseSince < TARGET_PATIENCE

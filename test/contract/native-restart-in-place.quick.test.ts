@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { eventually } from '../support/eventually.js';
 import { closeClients } from './etcd-support.js';
 import type { NativeMember } from './native-member.js';
 import { operatedCluster, type OperatedCluster } from './native-operated.js';
@@ -55,12 +56,14 @@ describe('a restart of a cluster whose primary has what no standby has', () => {
   });
 
   it('keeps them if only the primary does not start with a new setting', async () => {
-    for (const number of [1, 2, 3, 4])
-      await primary.ask(`SELECT pg_create_physical_replication_slot('p${number}')`);
-    // The primary has seven slots, and each standby two.
+    const postmasters = () => operated.cluster.members.map(({ postmaster }) => postmaster).join();
     await keepsEverything(async () => {
-      const said = await pgcm(4, 'config', 'set', 'max_replication_slots=6', '--restart');
-      assert.match(said, /does not start.*restored the last working settings/s);
+      const before = postmasters();
+      const changing = pgcm(4, 'config', 'set', 'max_replication_slots=6', '--restart');
+      // Once the change has passed its checks, the primary gets more slots than it allows.
+      await eventually(() => postmasters() !== before, { limit: 120_000 });
+      await primary.ask(`SELECT count(pg_create_physical_replication_slot('p' || n)) FROM generate_series(1, 4) n`);
+      assert.match(await changing, /does not start.*restored the last working settings/s);
     });
   });
 });

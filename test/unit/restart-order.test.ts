@@ -141,6 +141,9 @@ describe('a restart while the primary admits nobody', () => {
     assert.equal(shared.returning, undefined);
     assert.equal(returning({ problem: 'it does not start' }), undefined);
     assert.equal(returning(), undefined);
+
+    operations[0] = operationOf('restart', { phase: 'in-place', from: 'a' });
+    assert.equal(returning({ progress: 'last', problem: 'it does not start' }), 'a');
   });
 
   it('goes on after a failover that has come first', () => {

@@ -239,7 +239,7 @@ export const operationOptions = {
     kind: text({ empty: 'allowed' }, 'ID'),
     default: '',
     commands: ['failover'],
-    explain: 'Only for pgcm supervise: pauses the clients for this upgrade, instead of moving the primary.',
+    explain: 'Only for pgcm supervise: pauses the clients for this operation, instead of moving the primary.',
   }),
   undo: option({
     kind: boolean(),

@@ -19,6 +19,9 @@ export const isStartingAnew = (operation: Operation | undefined): boolean =>
 /** If pgcm cannot keep the limit, clients wait this much longer before they get errors. */
 export const PAUSE_GRACE: Milliseconds = 30_000;
 
+/** The limit for the pause of a restart in place. A standby takes over if the primary shows no progress for this long. */
+export const RESTART_PAUSE: Milliseconds = 30_000;
+
 /** The pause, as the member that runs the operation knows it. */
 export type PauseState =
   | { readonly kind: 'none' | 'starting' }

@@ -1,12 +1,10 @@
 import { describeFinding } from '../../domain/checks/finding.js';
+import { RESTART_PAUSE } from '../../domain/operations/upgrade.js';
 import { formatSeconds } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { answerOf, end, orders, present, step, successors, wait } from '../planning.js';
 import type { Next, Planner, WorldOf } from '../planning.js';
 import { done, failedStart, waitFor } from '../restart-waits.js';
-
-/** Clients get errors once they have waited for this long and PAUSE_GRACE more. The restart goes on. */
-const PAUSE_LIMIT: Milliseconds = 30_000;
 
 /** How long clients wait for a standby to connect again. Otherwise the primary commits alone, as after a promotion. */
 const STANDBY_LIMIT: Milliseconds = 3_000;
@@ -35,7 +33,7 @@ export const inPlace: Pick<Planner<'restart'>, 'pause' | 'in-place' | 'rejoin' |
     if (world.timeline !== operation.timeline) return afterPromotion(world);
     switch (pause.kind) {
       case 'none':
-        return { kind: 'pause', pause: { id, switchoverOptions, limit: PAUSE_LIMIT }, isTrial: false };
+        return { kind: 'pause', pause: { id, switchoverOptions, limit: RESTART_PAUSE }, isTrial: false };
       case 'starting':
         return wait('the clients are paused');
       case 'paused':

@@ -26,7 +26,8 @@ function row(kind: string, { means, risk, cure, see = [] }: Explanation): readon
   return [
     code(kind),
     status === 'needed' ? 'problem if needed' : status,
-    switchover === 'target' ? 'overridable for the target' : switchover,
+    { target: 'overridable for the target', loss: 'needs `--accept-loss`' }[switchover as string] ??
+      switchover,
     typeof alert === 'object' ? `none: ${alert.none}` : alert,
     means,
     risk,

@@ -15,7 +15,7 @@ export interface ActionText {
 }
 
 const CHANGE = ['dry-run', 'force', 'json'] as const;
-const RESTARTING = ['terminate-blockers', 'quiet-timeout', 'health-check-timeout'] as const;
+const RESTARTING = ['accept-loss', 'terminate-blockers', 'quiet-timeout', 'health-check-timeout'] as const;
 const SETTING = { options: ['restart', ...CHANGE], rare: RESTARTING } as const;
 const PAUSING = ['pause-timeout', 'health-check-timeout'] as const;
 

@@ -91,11 +91,11 @@ export const usages: Readonly<Record<Topic, Usage>> = {
       'pgcm failover',
       'pgcm failover --to pg03 --terminate-blockers 30s',
     ],
-    options: ['to', 'dry-run', 'at', 'terminate-blockers', 'quiet-timeout', 'force', 'json'],
+    options: ['to', 'dry-run', 'at', 'terminate-blockers', 'quiet-timeout', 'accept-loss', 'force', 'json'],
   },
   maintenance: {
     examples: ['pgcm maintenance on', 'pgcm maintenance off', 'pgcm maintenance on pg02'],
-    options: ['dry-run'],
+    options: ['dry-run', 'accept-loss'],
   },
   config: {
     examples: [

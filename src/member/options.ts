@@ -26,6 +26,7 @@ import type { KeeperOptions } from '../operations/backup/keeper.js';
 import type { PresenceOptions } from '../operations/backup/presence.js';
 import type { RunnerOptions } from '../operations/runner.js';
 import type { Prepare } from '../domain/cluster/preparation.js';
+import type { UnloggedTables } from '../domain/checks/checkup.js';
 import type { ImportKeeperOptions } from '../operations/import/keeper.js';
 
 export interface MemberOptions {
@@ -72,6 +73,8 @@ export interface MemberOptions {
     Pick<OrdersOptions, 'configurator' | 'memory'>;
   readonly backups: Pick<KeeperOptions, 'store' | 'local'>;
   readonly presence: Pick<PresenceOptions, 'wasOn' | 'parts'>;
+  /** Lists the unlogged tables and sequences of this member, also the empty ones. */
+  readonly unlogged?: (signal: AbortSignal) => Promise<UnloggedTables>;
   readonly imports?: ImportKeeperOptions['local'];
   readonly upgrades: Pick<UpgradingOptions, 'local' | 'mark'>;
   /** Resolves when this member may act: the cluster may have been recovered without it while it was down. */

@@ -1,3 +1,4 @@
+import { LOSS_ENTRY } from '../domain/checks/losses.js';
 import type { PublishedTopology } from '../domain/cluster/published-topology.js';
 import type { JournalEntry } from '../domain/operations/operation.js';
 import type { SeenFailover } from './notifier.js';
@@ -8,7 +9,10 @@ export function lastFailover(journal: readonly JournalEntry[]): SeenFailover | u
   return entry && { id: entry.id, text: entry.text, primary: entry.primaries?.to ?? '' };
 }
 
-/** Other cluster managers write no journal. So each new primary counts, unless a switchover of pgcm runs. */
+export const lastLoss = (journal: readonly JournalEntry[]): JournalEntry | undefined =>
+  journal.find(({ kind }) => kind === LOSS_ENTRY);
+
+/** Other cluster managers add no failover to the journal. So each new primary counts, unless a switchover of pgcm runs. */
 export function primaryChanges(
   isSwitchover: () => boolean,
   onFailover: (failover: SeenFailover) => void,

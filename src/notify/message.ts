@@ -5,7 +5,7 @@ import { concealed } from '../web/conceal.js';
 import { bodyFor } from './chats.js';
 
 export type Notification =
-  | { readonly event: 'test' | 'failover' | 'resumed'; readonly text: string }
+  | { readonly event: 'test' | 'failover' | 'loss' | 'resumed'; readonly text: string }
   | { readonly event: 'problem'; readonly findings: readonly JudgedFinding[] }
   | { readonly event: 'resolved'; readonly findings: readonly OpenProblem[]; readonly left: number };
 
@@ -25,7 +25,7 @@ const findingsOf = (news: Notification): readonly ToldFinding[] => ('findings' i
 function severityOf(news: Notification): string {
   if (news.event === 'failover' || findingsOf(news).some(({ severity }) => severity === 'critical'))
     return 'critical';
-  return news.event === 'problem' ? 'warning' : 'info';
+  return news.event === 'problem' || news.event === 'loss' ? 'warning' : 'info';
 }
 
 /** The JSON for the webhook at `url`. */
@@ -60,6 +60,8 @@ function jsonOf(
 }
 
 function linesOf(news: Notification, severity: string): readonly string[] {
+  if (news.event === 'loss')
+    return ['A move of the primary may have lost data. Run: pgcm history', ...news.text.split('; ')];
   if ('text' in news) return [news.text];
   if (news.event === 'resolved') {
     const names = news.findings.map(({ kind, subject }) => `${kind}${subject && ` (${subject})`}`);

@@ -27,6 +27,8 @@ export interface SeenFailover {
   readonly primary: string;
 }
 
+type SeenLoss = Pick<SeenFailover, 'id' | 'text'>;
+
 export interface NotifierOptions extends MessageOrigin {
   readonly store: NotifyStore;
   readonly call: (url: string, body: string | undefined, signal: AbortSignal) => Promise<void>;
@@ -53,6 +55,9 @@ export class Notifier {
   /** Until a host has told it. */
   #failover: SeenFailover | undefined;
   #seenFailover = '';
+  /** Until a host has told it. */
+  #loss: SeenLoss | undefined;
+  #seenLoss = '';
   #failedAt: Milliseconds = -Infinity;
   #wellAt: Milliseconds = -Infinity;
   #beatAt: Milliseconds = -Infinity;
@@ -83,6 +88,10 @@ export class Notifier {
     [this.#failover, this.#seenFailover] = [failover, failover.id];
   }
 
+  seeLoss(loss: SeenLoss): void {
+    if (loss.id !== this.#seenLoss) [this.#loss, this.#seenLoss] = [loss, loss.id];
+  }
+
   async #iterate(signal: AbortSignal): Promise<void> {
     const state = await this.#read(signal);
     if (state === undefined) return;
@@ -90,6 +99,7 @@ export class Notifier {
     const receivers = await this.#receiversOf(state, signal).catch(describeError);
     // Nothing may be awaited between this and the choice of the message.
     if (state.failover === this.#failover?.id) this.#failover = undefined;
+    if (state.loss === this.#loss?.id) this.#loss = undefined;
     if (this.#isSender(state) && monotonic() - this.#failedAt >= RETRY)
       await this.#send(state, receivers, signal);
     const changes = this.#unsaved;
@@ -162,6 +172,8 @@ export class Notifier {
       const text = `Failover: ${last.text}. Run: pgcm status`;
       return [{ event: 'failover', text }, (now) => ({ ...opened(now, [FAILOVER]), failover: last.id })];
     }
+    const loss = this.#loss;
+    if (loss !== undefined) return [{ event: 'loss', text: loss.text }, (now) => ({ ...now, loss: loss.id })];
     const begun = this.#episodes.begun(open);
     if (begun.length > 0) return [{ event: 'problem', findings: begun }, (now) => opened(now, begun)];
     const ended = this.#episodes.ended(open);

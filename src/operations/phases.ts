@@ -1,4 +1,4 @@
-import { describeFinding } from '../domain/checks/finding.js';
+import { describeFinding, isLoss, type Finding } from '../domain/checks/finding.js';
 import type { Milliseconds } from '../domain/time.js';
 import {
   end,
@@ -55,18 +55,43 @@ export function untilMoved(world: World<MovingOperation>, wanted = ''): Next | u
 }
 
 /** The operation after a run of `pgcm failover`. */
-export function withResult(
-  run: SwitchoverRun,
-  { ending, failure, losses }: SwitchoverResult,
-): MovingOperation {
+export function withResult(run: SwitchoverRun, result: SwitchoverResult): MovingOperation {
+  const { ending, failure, losses, findings = [] } = result;
+  const { steps, isDryRun } = run.operation;
+  const told = [...steps, ...notesOf(findings)];
   switch (run.kind) {
-    case 'switchover':
-      return { ...run.operation, ending, losses, failure: failure || MOVED_BACK };
-    case 'trial':
-      return { ...run.operation, failure, losses, isTried: true };
+    case 'switchover': {
+      // A refusal is its own message, and may be repeated.
+      const isRefused = ending === 'refused';
+      return {
+        ...run.operation,
+        ending,
+        losses,
+        failure: failure || MOVED_BACK,
+        steps: isRefused ? steps : told,
+      };
+    }
+    case 'trial': {
+      const isPlan = isDryRun && failure === '' && losses === undefined;
+      return { ...run.operation, failure, losses, isTried: true, steps: isPlan ? told : steps };
+    }
     case 'rehearsal':
       return { ...run.operation, failure, rehearsed: run.of };
   }
+}
+
+/** The record of an operation has a size limit. */
+const MOST_NOTES = 20;
+
+/** One line for each finding of a switchover, the losses first. */
+function notesOf(findings: readonly Finding[]): readonly string[] {
+  const lines = [...findings.filter(isLoss), ...findings.filter((one) => !isLoss(one))].map(
+    (one) => `Note: ${describeFinding(one)}`,
+  );
+  const rest = lines.length - MOST_NOTES;
+  return rest <= 0
+    ? lines
+    : [...lines.slice(0, MOST_NOTES), `Note: the switchover has ${rest} more findings`];
 }
 
 function stopIfFailedAfterMove({ operation, primary }: World<MovingOperation>): Next | undefined {
@@ -107,7 +132,10 @@ const REFUSED = 'the switchover was refused, and pgcm tries again';
 /** Only a switchover that has not got as far as pausing clients is repeated. */
 function afterFailure(world: World<MovingOperation>): Next {
   const { operation, waited } = world;
-  const { phase, from, failure, refusals = 0 } = operation;
+  const { kind, phase, from, failure, losses, refusals = 0 } = operation;
+  // A restart has dealt with the standbys by now.
+  if (losses !== undefined)
+    return end(kind === 'restart' ? 'stopped' : 'refused', `the primary is still ${from}: ${failure}`);
   if (endingOf(operation) !== 'refused' || refusals + 1 >= MAX_REFUSALS) {
     // The --force of an operation never overrides the checks of its switchover.
     const why = failure.replace(/use --force$/, 'run: pgcm failover --force');

@@ -311,11 +311,7 @@ describe('the checkup of a real PostgreSQL', () => {
     const client = await primary.connect('shop');
     try {
       await client.query('BEGIN; LOCK carts');
-      assert.deepEqual(await look(), {
-        names: ['shop.public.carts', 'shop.public.empty'],
-        count: 2,
-        skipped: [],
-      });
+      assert.deepEqual(await look(), { names: ['shop.public.carts'], count: 1, skipped: [] });
     } finally {
       await client.end();
     }

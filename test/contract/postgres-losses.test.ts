@@ -5,6 +5,7 @@ import { unloggedTables } from '../../src/adapters/postgres/checkup/unlogged.js'
 import { switchoverFindings } from '../../src/checks/findings/all.js';
 import { unloggedFindings } from '../../src/checks/findings/losses.js';
 import { describeFinding } from '../../src/domain/checks/finding.js';
+import { rowOf } from '../../src/domain/checks/finding-kinds.js';
 import { eventually } from '../support/eventually.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 import { loginOf, realFacts, run } from './real-facts.js';
@@ -25,7 +26,9 @@ describe('what a switchover names beforehand', () => {
       ...unloggedFindings({ kind: 'answer', value }, 'pg01'),
     ];
     const all = found.filter(({ kind }) => kind === wanted);
-    assert.ok(all.every(({ weight }) => weight === 'notice'));
+    assert.ok(
+      all.every(({ weight }) => weight === (rowOf(wanted).switchover === 'loss' ? 'forbids' : 'notice')),
+    );
     return all.map(describeFinding).join('\n');
   }
   const untilSaid = (kind: string, text: RegExp): Promise<unknown> =>
@@ -82,8 +85,65 @@ describe('what a switchover names beforehand', () => {
     assert.equal(await said('physical-slots'), '');
   });
 
-  it('an unlogged sequence, unless its table is emptied too', async () => {
+  it('an unlogged table that has rows, or may get some from an open transaction', async (t) => {
+    const odd = `"Odd ""name'"`;
+    await run(pg01, `CREATE UNLOGGED TABLE ${odd} AS SELECT 1 AS id`);
+    assert.match(await said('unlogged-tables'), /: postgres.public.Odd "name' \(/);
+    await run(pg01, `DELETE FROM ${odd}`);
+    assert.equal(await said('unlogged-tables'), '');
+    assert.equal((await unloggedTables(loginOf(pg01), never, 'all')).count, 1);
+    const client = await pg01.connect();
+    t.after(() => client.end());
+    await client.query(`BEGIN; INSERT INTO ${odd} VALUES (2)`);
+    assert.match(await said('unlogged-tables'), /Odd/);
+    await client.query(`DROP TABLE ${odd}; COMMIT`);
+  });
+
+  it("no table for which it would have to run the owner's code", async () => {
+    await run(
+      pg01,
+      `CREATE FUNCTION trap() RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1'`,
+      'CREATE UNLOGGED TABLE indexed AS SELECT 1 AS id',
+      'CREATE INDEX ON indexed ((id + trap()))',
+      'DELETE FROM indexed',
+      `CREATE OR REPLACE FUNCTION trap() RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN RAISE 'has run'; END $$`,
+    );
+    await assert.rejects(run(pg01, 'SELECT FROM indexed'), /has run/);
+    assert.equal(await said('unlogged-tables'), '');
+    await run(pg01, 'DROP TABLE indexed');
+  });
+
+  it('no table whose loss is accepted for good, however many come before the one that matters', async () => {
+    const caches = Array.from({ length: 12 }, (_, n) => `cache_${n}`);
+    const tables = [...caches, 'orders'];
+    await run(pg01, ...tables.map((name) => `CREATE UNLOGGED TABLE ${name} AS SELECT 1`));
+    assert.match(await said('unlogged-tables'), /, and 3 more/);
+    await run(pg01, `ALTER ROLE ALL SET pgcm.accept_loss = 'public.cache_*, public.order., orders'`);
+    assert.match(await said('unlogged-tables'), /tables: postgres.public.orders \(/);
+    await run(pg01, `ALTER DATABASE postgres SET pgcm.accept_loss = '*.cache_*,public.orders'`);
+    assert.equal(await said('unlogged-tables'), '');
+    await run(
+      pg01,
+      'ALTER ROLE ALL RESET ALL',
+      'ALTER DATABASE postgres RESET ALL',
+      `DROP TABLE ${tables.join()}`,
+    );
+  });
+
+  it('a database that admits nobody, until all of its unlogged tables are given up', async () => {
+    await run(pg01, 'CREATE DATABASE closed ALLOW_CONNECTIONS false');
+    assert.match(await said('loss-unknown'), /in these databases: closed \(/);
+    await run(pg01, `ALTER DATABASE closed SET pgcm.accept_loss = '*'`);
+    assert.equal(await said('loss-unknown'), '');
+  });
+
+  it('a used unlogged sequence, unless its table is emptied too', async () => {
     await run(pg01, 'CREATE UNLOGGED SEQUENCE tickets', 'CREATE UNLOGGED TABLE carts (id serial)');
+    await run(pg01, `SELECT nextval('carts_id_seq')`);
+    assert.equal(await said('unlogged-sequences'), '');
+    await run(pg01, `SELECT setval('tickets', 50, false)`);
+    assert.match(await said('unlogged-sequences'), /tickets/);
+    await run(pg01, 'ALTER SEQUENCE tickets RESTART', `SELECT nextval('tickets')`);
     assert.match(await said('unlogged-sequences'), /: postgres.public.tickets \(.*SET LOGGED/);
     await run(pg01, 'ALTER SEQUENCE tickets SET LOGGED');
     assert.equal(await said('unlogged-sequences'), '');

@@ -465,7 +465,7 @@ const cases: readonly (readonly [string, Change, string, RegExp, Weight, Weight]
     'physical-slots',
     /barman/,
     undefined,
-    'notice',
+    'forbids',
   ],
   [
     'a slot that is left on a standby',
@@ -497,7 +497,7 @@ const cases: readonly (readonly [string, Change, string, RegExp, Weight, Weight]
     'logical-slots',
     /to pg02 loses .*: capture/,
     undefined,
-    'notice',
+    'forbids',
   ],
   [
     'a failover slot without a copy on the target',
@@ -505,7 +505,7 @@ const cases: readonly (readonly [string, Change, string, RegExp, Weight, Weight]
     'slot-not-ready',
     /^pg02: this standby has no usable copy .*: capture /,
     'notice',
-    'overridable',
+    'forbids',
   ],
   [
     'a failover slot without a copy on another standby',
@@ -521,7 +521,7 @@ const cases: readonly (readonly [string, Change, string, RegExp, Weight, Weight]
     'logical-slots',
     /capture/,
     undefined,
-    'notice',
+    'forbids',
   ],
   [
     'standbys that stream but may not be promoted',
@@ -630,7 +630,7 @@ describe('the findings from the checkups of the members', () => {
       [],
     );
     const [old] = unloggedFindings({ kind: 'failure', why: 'unsupported', error: '' }, 'pg01');
-    assert.deepEqual([old?.weight, old?.kind], ['notice', 'not-known']);
+    assert.deepEqual([old?.weight, old?.kind], ['forbids', 'loss-unknown']);
   });
 
   it('without a primary, the advice is to restart a silent pgcm while a standby still streams', async () => {

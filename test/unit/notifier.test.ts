@@ -106,6 +106,17 @@ describe('the notifiers of three hosts', () => {
     assert.deepEqual(await during(40), ['c resolved failover member-down']);
   });
 
+  it('tell each loss once, also if a host starts later', async () => {
+    const [late, ...others] = hosts.toReversed();
+    for (const { notifier } of others) notifier.seeLoss({ id: '1', text: 'carts' });
+    assert.deepEqual(await during(20), ['a loss']);
+    late?.notifier.seeLoss({ id: '1', text: 'carts' });
+    senders = ['c'];
+    assert.deepEqual(await during(20), []);
+    late?.notifier.seeLoss({ id: '2', text: 'carts' });
+    assert.deepEqual(await during(60), ['c loss']);
+  });
+
   it('give one all-clear for a host whose parts return one after the other', async () => {
     const mute = finding('no-answer', 'c', '');
     await during(60, down('c'), mute);

@@ -45,11 +45,11 @@ describe('a dry run', () => {
     );
   });
 
-  it('names the unlogged tables, and so does the switchover, which looks for them only once', async () => {
+  it('names accepted losses, and so does the switchover, which looks for them only once', async () => {
     const cluster = new FakeCluster();
     let searches = 0;
     const context = (): SwitchoverContext => {
-      const made = cluster.context();
+      const made = cluster.context({ acceptsLoss: true });
       const unloggedTables = (): Promise<UnloggedTables> => {
         searches += 1;
         return Promise.resolve({ names: ['app.public.carts'], count: 1, skipped: [] });

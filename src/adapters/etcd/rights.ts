@@ -22,10 +22,10 @@ export const etcdRights = {
     read: ['route', 'topology', 'request', 'entitlement'],
   },
   failover: {
-    readwrite: ['lock', 'request', 'history'],
+    readwrite: ['lock', 'request', 'history', 'journal'],
     read: ['route', 'topology', 'proxies', 'proxiesSeen', 'coordination'],
   },
-  'hand-over': { readwrite: ['coordination'], read: ['entitlement'] },
+  'hand-over': { readwrite: ['coordination', 'journal'], read: ['entitlement'] },
   cleanup: { readwrite: ['lock', 'request', 'proxiesSeen'], read: ['proxies', 'coordination'] },
   create: { readwrite: ['entitlement'], read: ['coordination'] },
   maintenance: { readwrite: ['coordination'] },

@@ -19,7 +19,13 @@ import {
   absentAddressFindings,
   healthCheckFindings,
 } from './endpoints.js';
-import { lostBackupFindings, lostSlotFindings, unreadySlotFindings } from './losses.js';
+import {
+  lostBackupFindings,
+  lostSlotFindings,
+  unreadySlotFindings,
+  weighLoss,
+  type LossOptions,
+} from './losses.js';
 import {
   alarmFindings,
   commitFindings,
@@ -57,7 +63,7 @@ import { poolWaitFindings } from '../pool-waits.js';
 import { leftSlotFindings } from '../slots.js';
 
 /** The options of the checks before a switchover. Each problem or notice that a check reports is a "finding". */
-export interface CheckOptions extends TargetOptions, BlockerOptions {
+export interface CheckOptions extends TargetOptions, BlockerOptions, LossOptions {
   /** See `PauseRequest`. */
   readonly isOutage?: boolean;
   /** True if --force was given. Findings whose `weight` is `overridable` then do not stop the switchover. */
@@ -96,7 +102,7 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     ...brokenEndpointFindings(facts),
     ...lostBackupFindings(facts, target),
     ...cutWorkFindings(facts),
-    ...(target === undefined ? [] : lostSlotFindings(facts, target)),
+    ...(target === undefined || options.isOutage === true ? [] : lostSlotFindings(facts, target)),
     ...serverFindings(facts).map((one): Finding => {
       // standbyFindings() refuses an unfit target.
       if (one.kind === 'unfit') return asNotice(one);
@@ -115,7 +121,7 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     const { switchover = 'notice' } = rowOf(one.kind);
     return switchover === 'notice' || (switchover === 'target' && one.subject !== target)
       ? asNotice(one)
-      : one;
+      : weighLoss(one, options);
   });
   const order: readonly Finding['weight'][] = ['forbids', 'overridable', 'notice'];
   return order.flatMap((weight) => all.filter((one) => one.weight === weight));

@@ -1,12 +1,44 @@
 import type { Slot, UnloggedTables } from '../../domain/checks/checkup.js';
 import { ownerOf } from '../horizon.js';
-import type { NodeAnswer } from '../node-facts.js';
+import type { NodeAnswer, NodeFacts } from '../node-facts.js';
 import { checkupOf, primaryNode, valueOf, type Facts } from '../observe.js';
-import { finding, notice, type Finding } from '../../domain/checks/finding.js';
+import { asNotice, finding, isLoss, notice, type Finding } from '../../domain/checks/finding.js';
+import { ACCEPT_LOSS_SETTING, MOST_NAMES, some } from '../../domain/checks/losses.js';
 
 /** Findings about what PostgreSQL does not replicate, and what a switchover therefore loses. */
 
-const MOST_NAMES = 10;
+export interface LossOptions {
+  /** True if --accept-loss was given. */
+  readonly acceptsLoss?: boolean;
+}
+
+/** Makes a loss a notice if it is accepted, and otherwise adds how to accept it. */
+export function weighLoss(found: Finding, { acceptsLoss = false }: LossOptions): Finding {
+  if (!isLoss(found)) return found;
+  if (acceptsLoss) return asNotice(found);
+  return { ...found, wayOut: `${found.wayOut}. To accept the loss this time, add --accept-loss` };
+}
+
+/** Without a login or a checkup, pgcm cannot tell what a move loses. */
+export function blindFindings(primary: NodeFacts): readonly Finding[] {
+  const { withoutRole, accessCause } = valueOf(primary.inspection)?.postgres ?? {};
+  if (withoutRole === undefined) {
+    const failure = checkupOf(primary)?.failure;
+    if (failure === undefined) return [];
+    const text = `a switchover loses the replication slots of other programs, and pgcm could not look for any: ${failure}`;
+    return [finding('loss-unknown', primary.name, text, 'to look yourself, run: TABLE pg_replication_slots')];
+  }
+  const text =
+    'a switchover loses the rows of unlogged tables and the replication slots of other programs, and pgcm cannot log in to look for any';
+  // A primary that admits nobody needs --force anyway, and a failover would lose the same.
+  if (accessCause !== undefined)
+    return [
+      { ...finding('loss-unknown', primary.name, text, 'restore the logins first'), weight: 'overridable' },
+    ];
+  return [
+    finding('loss-unknown', primary.name, text, 'give pgcm a role in PostgreSQL: see docs/manual-setup.md'),
+  ];
+}
 
 export function lostSlotFindings(facts: Facts, target: string): readonly Finding[] {
   const lost = slotsMissingOn(facts, target);
@@ -15,7 +47,7 @@ export function lostSlotFindings(facts: Facts, target: string): readonly Finding
   return [
     ...inParts(lost.filter(({ copied }) => !copied)).map((names) => {
       const text = `a switchover to ${target} loses these logical replication slots, and their unread changes: ${names}`;
-      return notice('logical-slots', primaryNode(facts)?.name ?? '', text, wayOut);
+      return finding('logical-slots', primaryNode(facts)?.name ?? '', text, wayOut);
     }),
     ...notReady(lost, target),
     ...lostPhysicalSlots(facts, target),
@@ -34,10 +66,10 @@ function lostPhysicalSlots(facts: Facts, target: string): readonly Finding[] {
   const lost = physicalOn(primary.name).filter(
     ({ name }) => !kept.has(name) && ownerOf(name, facts) === undefined,
   );
-  const wayOut = `before the switchover, or else right after it, run on ${target} for each: SELECT pg_create_physical_replication_slot('NAME', true). Afterwards, point the receiver to ${target}, and run on ${primary.name}: SELECT pg_drop_replication_slot('NAME')`;
+  const wayOut = `to keep them, first run on ${target} for each: SELECT pg_create_physical_replication_slot('NAME', true). Afterwards, point the receiver to ${target}, and run on ${primary.name}: SELECT pg_drop_replication_slot('NAME')`;
   return inParts(lost).map((names) => {
     const text = `${target} lacks these physical replication slots, so it keeps no WAL for their receivers, and after a switchover they stay on ${primary.name}: ${names}`;
-    return notice('physical-slots', primary.name, text, wayOut);
+    return finding('physical-slots', primary.name, text, wayOut);
   });
 }
 
@@ -95,30 +127,27 @@ export function lostBackupFindings(facts: Facts, target: string | undefined): re
 }
 
 export function unloggedFindings(answer: NodeAnswer<UnloggedTables>, primary: string): readonly Finding[] {
-  const unknown = (text: string): Finding =>
-    notice(
-      'not-known',
-      primary,
-      text,
-      "to look yourself, run in each database: SELECT relname FROM pg_class WHERE relpersistence = 'u'",
-    );
+  const forGood = (patterns: string): string =>
+    `ALTER DATABASE ... SET ${ACCEPT_LOSS_SETTING} = '${patterns}'`;
   if (answer.kind === 'not-asked') return [];
   if (answer.kind === 'failure') {
     const why = answer.why === 'unsupported' ? 'pgcm on this member is too old for that' : answer.error;
-    return [unknown(`a switchover empties unlogged tables, and pgcm could not look for any: ${why}`)];
+    const text = `a switchover empties unlogged tables, and pgcm could not look for any: ${why}`;
+    const wayOut =
+      "to look yourself, run in each database: SELECT relname FROM pg_class WHERE relpersistence = 'u'";
+    return [finding('loss-unknown', primary, text, wayOut)];
   }
   const { names, count, skipped, sequences, unvacuumed } = answer.value;
   const findings: Finding[] = [];
   if (count > 0) {
     const text = `a switchover loses all rows of these unlogged tables: ${some(names, count)}`;
-    findings.push(
-      notice('unlogged-tables', primary, text, 'to keep the rows, first run: ALTER TABLE ... SET LOGGED'),
-    );
+    const wayOut = `to keep the rows, first run: ALTER TABLE ... SET LOGGED. For tables that are only a cache, run once: ${forGood('SCHEMA.TABLE, ...')}`;
+    findings.push(finding('unlogged-tables', primary, text, wayOut));
   }
   if (sequences !== undefined) {
     const text = `after a switchover, these unlogged sequences start again and repeat their values: ${some(sequences.names, sequences.count)}`;
     findings.push(
-      notice(
+      finding(
         'unlogged-sequences',
         primary,
         text,
@@ -138,16 +167,9 @@ export function unloggedFindings(answer: NodeAnswer<UnloggedTables>, primary: st
     );
   }
   if (skipped.length > 0) {
-    findings.push(
-      unknown(
-        `a switchover empties unlogged tables, and pgcm could not look for any in these databases: ${some(skipped, skipped.length)}`,
-      ),
-    );
+    const text = `a switchover empties unlogged tables, and pgcm could not look for any in these databases: ${some(skipped, skipped.length)}`;
+    const wayOut = `let pgcm's role log in to them, or raise health-check-timeout if they are slow. For a database whose unlogged tables do not matter, run once: ${forGood('*')}`;
+    findings.push(finding('loss-unknown', primary, text, wayOut));
   }
   return findings;
-}
-
-function some(names: readonly string[], count: number): string {
-  const shown = names.slice(0, MOST_NAMES);
-  return `${shown.join(', ')}${count > shown.length ? `, and ${count - shown.length} more` : ''}`;
 }

@@ -3,12 +3,12 @@ import type { ExplainedGroup } from '../../domain/checks/explanation.js';
 export const lossesGroup = {
   title: 'What a switchover loses',
   intro:
-    'PostgreSQL does not replicate these, or does not roll them back. Settings and rules are not replicated either: see `settings-differ` and `hba-differs`.',
+    'PostgreSQL does not replicate these, or does not roll them back. A loss refuses the move until you [accept it](../operations.md#unlogged-tables-and-slots). Settings and rules are not replicated either: see `settings-differ` and `hba-differs`.',
   kinds: {
     'logical-slots': {
       means: 'The new primary lacks the logical replication slots that the finding names.',
       risk: 'Their consumers miss changes.',
-      cure: 'Let the consumers read all changes first, and create the slots again afterwards. From PostgreSQL 17 on, use failover slots.',
+      cure: 'Let the consumers read all changes, add `--accept-loss`, and create the slots again afterwards. From PostgreSQL 17 on, use failover slots.',
       see: ['logical-replication.md'],
     },
     'slot-not-ready': {
@@ -28,15 +28,22 @@ export const lossesGroup = {
       cure: 'Wait for it, or repeat it afterwards.',
     },
     'unlogged-tables': {
-      means:
-        'There are unlogged tables. pgcm names the databases that it could not enter, or not reach within 19 s (`health-check-timeout` plus 3 s, if you set that).',
+      means: 'Unlogged tables have rows.',
       risk: 'These tables are empty on the new primary.',
-      cure: 'To keep the rows, first run `ALTER TABLE ... SET LOGGED`.',
+      cure: 'To keep the rows, first run `ALTER TABLE ... SET LOGGED`. List a table that is only a cache in `pgcm.accept_loss`.',
+      see: ['operations.md#unlogged-tables-and-slots'],
     },
     'unlogged-sequences': {
-      means: 'There are unlogged sequences.',
+      means: 'Unlogged sequences have been used.',
       risk: 'They start again on the new primary, and repeat their values.',
       cure: 'First run `ALTER SEQUENCE ... SET LOGGED`.',
+    },
+    'loss-unknown': {
+      means:
+        'pgcm could not look for unlogged tables or slots. It has no login, or it could not enter a database within 10 s, or all of them within 19 s (`health-check-timeout` plus 3 s, if you set that).',
+      risk: 'The move could lose them unnoticed.',
+      cure: "Let pgcm's role log in to every database, or look yourself and add `--accept-loss`. If the primary admits nobody, `--force` is enough.",
+      see: ['operations.md#unlogged-tables-and-slots'],
     },
     statistics: {
       means:

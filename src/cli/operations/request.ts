@@ -53,6 +53,7 @@ export type Wish = {
 /**
  * Stores a request, and shows its progress until it ends.
  * @param planLead stands before the result of a dry run
+ * @param refusal why the command itself refuses the request
  * @returns the exit status
  */
 export async function request(
@@ -60,6 +61,7 @@ export async function request(
   { etcd, known }: Opened,
   wish: Wish,
   planLead?: string,
+  refusal?: string,
 ): Promise<number> {
   const { config, log, signal, stdout } = context;
   const { members = [] } = wish;
@@ -76,7 +78,7 @@ export async function request(
     by: requester(),
     requestedAt: new Date().toISOString(),
   });
-  const why = (await isAppEtcdUser(config)) ? APP_HOST : whyNot(known, operation);
+  const why = (await isAppEtcdUser(config)) ? APP_HOST : (whyNot(known, operation) ?? refusal);
   if (why !== undefined) {
     return showOutcome({ ...operation, outcome: { result: 'refused', message: why } }, config.json, stdout);
   }

@@ -14,18 +14,23 @@ import { takeTurnToReboot } from '../../operations/upkeep/turns.js';
 import { until } from '../../util/time/until.js';
 import type { Command } from '../context.js';
 import { memberName } from '../../daemons/supervise/this-member.js';
-import { runSwitchover } from '../switchover/switchover-child.js';
+import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
+import { lossEntry } from '../../operations/switchover/loss-entry.js';
+import { withTimeout } from '../../util/time/deadline.js';
+import { planSwitchover, runSwitchover } from '../switchover/switchover-child.js';
 import { coordinationStore, entitlementStore, openEtcd } from '../../daemons/parts.js';
 import type { SwitchoverOverrides } from '../../domain/operations/requests.js';
 
-/** The shutdown ends every transaction anyway. So neither a long one nor another job may prevent the switchover. */
-const OPTIONS: SwitchoverOverrides = { force: 'true', 'terminate-blockers': '10s' };
+/** The shutdown ends every transaction anyway. So neither a long one, nor another job, nor a loss may prevent the switchover. */
+const OPTIONS: SwitchoverOverrides = { force: 'true', 'accept-loss': 'true', 'terminate-blockers': '10s' };
 
 /** systemd forces a reboot after 30 minutes. The switchover and the shutdown of PostgreSQL need the rest. */
 const TURN_WAIT: Milliseconds = 20 * 60_000;
 
 /** A standby that has just rebooted streams before it may be promoted. */
 const SUCCESSOR_WAIT: Milliseconds = 60_000;
+
+const RECORD_WAIT: Milliseconds = 10_000;
 
 /** A host that is switched off does not come back. On one that was set up by hand, nothing would end the turn. */
 async function takesTurns(system: System): Promise<boolean> {
@@ -81,14 +86,17 @@ export const run: Command<'hand-over'> = async ({ config, log, signal, stdout })
     await takeTurnToReboot({ name, etcd, masterKey, say, signal }, TURN_WAIT).catch((error: unknown) =>
       say(describeError(error)),
     );
-  const found: { to?: string | undefined; whyNot: string } = { whyNot: 'no standby can take over' };
+  const found: { to?: string | undefined; whyNot: string; isPrimary: boolean } = {
+    whyNot: 'no standby can take over',
+    isPrimary: false,
+  };
   const isDecided = async (): Promise<boolean> => {
     const [reading, known] = await Promise.all([
       entitlementStore(etcd, config, log).read(signal),
       coordinationStore(etcd, config, log).read(signal),
     ]);
-    if (reading.kind !== 'record' || reading.record.primary !== name)
-      found.whyNot = `${name} is not the primary`;
+    found.isPrimary = reading.kind === 'record' && reading.record.primary === name;
+    if (reading.kind !== 'record' || !found.isPrimary) found.whyNot = `${name} is not the primary`;
     else if (known.maintenance) found.whyNot = 'maintenance is on, so the primary stays';
     else {
       found.to = candidates(known, name).find((one) => reading.record.entitled.has(one));
@@ -98,8 +106,21 @@ export const run: Command<'hand-over'> = async ({ config, log, signal, stdout })
   };
   const polling = { what: 'waiting for a standby', every: 250, limit: SUCCESSOR_WAIT };
   await until(isDecided, polling, signal).finally(() => etcd.close());
-  if (found.to === undefined) return say(found.whyNot);
-  const { failure } = await runSwitchover({ kind: 'move', to: found.to }, OPTIONS);
-  say(failure || `${found.to} is the primary now`);
-  return failure === '' ? 0 : 1;
+  const result =
+    found.to === undefined ? undefined : await runSwitchover({ kind: 'move', to: found.to }, OPTIONS);
+  say(result === undefined ? found.whyNot : result.failure || `${found.to} is the primary now`);
+  if (!found.isPrimary) return 0;
+  const loss =
+    result?.ending === 'done'
+      ? lossEntry(`the shutdown of ${name} has moved the primary to ${found.to}`, result.findings ?? [])
+      : lossEntry(
+          `${name} shuts down as the primary, which can lose the same as a switchover`,
+          result?.findings ?? (await planSwitchover('', OPTIONS))?.findings ?? [],
+        );
+  if (loss !== undefined) {
+    say(loss.text);
+    const again = await openEtcd(config, log);
+    await new EtcdJournal(again).add(loss, withTimeout(signal, RECORD_WAIT)).finally(() => again.close());
+  }
+  return result === undefined || result.failure === '' ? 0 : 1;
 };

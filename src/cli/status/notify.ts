@@ -14,7 +14,7 @@ import {
 } from '../../domain/checks/notifications.js';
 import { clusterIn } from '../../domain/cluster/cluster-name.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
-import { lastFailover } from '../../notify/failovers.js';
+import { lastFailover, lastLoss } from '../../notify/failovers.js';
 import { messageOf } from '../../notify/message.js';
 import { isAppEtcdUser } from '../app-host.js';
 import type { Command, CommandContext } from '../context.js';
@@ -42,9 +42,14 @@ export const run: Command<'notify'> = async (context) => {
   try {
     const state = await store.read(signal);
     if (action === 'setup') {
-      const past = lastFailover(await new EtcdJournal(etcd).entries(signal))?.id ?? state?.failover;
+      const entries = await new EtcdJournal(etcd).entries(signal);
+      const past = lastFailover(entries)?.id ?? state?.failover;
       await test({ webhook, heartbeat }, context, 'Nothing was stored. ');
-      await store.turnOn({ webhook, heartbeat }, firstNotifyState(randomUUID(), past), signal);
+      await store.turnOn(
+        { webhook, heartbeat },
+        { ...firstNotifyState(randomUUID(), past), loss: lastLoss(entries)?.id },
+        signal,
+      );
       stdout.write('The receiver has taken a test message. Notifications are on.\n');
     } else if (action === 'off' || state === undefined) {
       if (action === 'test') throw new PgcmError('refused', OFF);

@@ -27,7 +27,10 @@ import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 import { idInAttempt } from '../../domain/operations/operation.js';
 import { compileMessages } from '../../adapters/grpc/proto.js';
 
-export const run: Command<'failover'> = async (context) => {
+export const run: Command<'failover'> = async (given) => {
+  // In a file or a variable, the consent would cover every later move too.
+  const acceptsLoss = given.config['accept-loss'] && given.flags?.has('accept-loss') === true;
+  const context = { ...given, config: { ...given.config, 'accept-loss': acceptsLoss } };
   const { at, 'dry-run': isDryRun } = context.config;
   if (at === '') return runFailover(context);
   if (!isDryRun) return (await import('./schedule-switchover.js')).scheduleSwitchover(context);

@@ -16,6 +16,8 @@ import { parseCommandLine } from '../parse.js';
 import { switchoverPlan } from '../text/json.js';
 import { switchoverArguments } from './switchover-flags.js';
 import { describeFinding, isLoss, type Finding } from '../../domain/checks/finding.js';
+import { rowOf } from '../../domain/checks/finding-kinds.js';
+import type { SwitchoverPlan } from '../../domain/cluster/switchover.js';
 import type { SwitchoverOverrides } from '../../domain/operations/requests.js';
 
 /** Unlike a switchover, its dry run does not wait for a problem that ends by itself. */
@@ -40,10 +42,10 @@ export async function runSwitchover(
     spawnFailover(args, options, job.attempt && `${job.kind} ${job.attempt}`),
   );
   if (job.kind === 'result' && output.length === 0) return NO_REPORT;
-  if (status === 0) return DONE;
   try {
     return resultOf(switchoverReport.parse(output, 'the output of pgcm failover'));
   } catch {
+    if (status === 0) return DONE;
     return {
       ending: 'failed',
       failure: 'pgcm failover has ended without a report. See the log of pgcm supervise',
@@ -58,21 +60,37 @@ async function whyRefused(
 ): Promise<SwitchoverResult> {
   const end = monotonic() + TRIAL_PATIENCE;
   for (;;) {
-    const { status, output } = await outputOf(
-      spawnFailover(['--json', `--to=${to}`, '--dry-run=true'], options),
-    );
+    const plan = await planSwitchover(to, options);
     // If the checks cannot even run, the switchover itself reports that.
-    if (status !== exitStatus.refused && status !== exitStatus.done) return DONE;
-    const { refusals, findings } = switchoverPlan.parse(output, 'the output of pgcm failover');
+    if (plan === undefined) return DONE;
+    const { refusals, findings } = plan;
     // The job that such a dry run sees is the operation itself.
     const lasting = refusals.filter((one) => one.kind !== 'other-job' && !isLoss(one) && counts(one));
-    const losses = to === '' ? [...refusals, ...findings].filter(isLoss) : [];
-    const found = losses.length === 0 ? DONE : { ...DONE, losses };
-    if (lasting.length === 0) return found;
-    if (monotonic() >= end)
-      return { ...found, ending: 'refused', failure: lasting.map(describeFinding).join('; ') };
+    const losses = to === '' ? refusals.filter(isLoss) : [];
+    const mayEnd = losses.length > 0 && losses.every(({ kind }) => rowOf(kind).wait !== undefined);
+    if ((lasting.length === 0 && !mayEnd) || monotonic() >= end) {
+      const failure = lasting.map(describeFinding).join('; ');
+      return {
+        ending: failure === '' ? 'done' : 'refused',
+        failure,
+        findings,
+        ...(losses.length > 0 && { losses }),
+      };
+    }
     await setTimeout(TRIAL_INTERVAL, undefined, { ref: false });
   }
+}
+
+/** Runs `pgcm failover --dry-run`. Undefined if its checks cannot run. */
+export async function planSwitchover(
+  to: string,
+  options: SwitchoverOverrides,
+): Promise<Pick<SwitchoverPlan, 'refusals' | 'findings'> | undefined> {
+  const { status, output } = await outputOf(
+    spawnFailover(['--json', `--to=${to}`, '--dry-run=true'], options),
+  );
+  if (status !== exitStatus.refused && status !== exitStatus.done) return undefined;
+  return switchoverPlan.parse(output, 'the output of pgcm failover');
 }
 
 async function outputOf(

@@ -5,6 +5,7 @@ import { patienceOf } from '../../checks/slow-node.js';
 import { managerLog } from '../../domain/log.js';
 import { etcdAlarms } from '../../adapters/etcd/alarms.js';
 import { EtcdHistoryStore } from '../../adapters/etcd/stores/switchover/history-store.js';
+import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
 import { EtcdLockView } from '../../adapters/etcd/stores/switchover/lock-view.js';
 import { EtcdFailoverLock } from '../../adapters/etcd/stores/switchover/lock.js';
 import {
@@ -62,6 +63,7 @@ export function wireSwitchover(
       proxies: proxyRegistry(etcd, followed, log),
       topology: topologyStore(etcd, followed, log),
       history,
+      journal: new EtcdJournal(etcd),
       coordination: coordinationStore(etcd, config, log),
       alarms: etcdAlarms(etcd),
     },
@@ -91,6 +93,7 @@ export function switchoverOptions(config: ConfigOf<'failover'>): SwitchoverOptio
     etcdTimeout: config['etcd-timeout'],
     to: config.to === '' ? undefined : config.to,
     force: config.force,
+    acceptsLoss: config['accept-loss'],
     terminateBlockers: config['terminate-blockers'] === 0 ? undefined : config['terminate-blockers'],
     maxLag: config['max-lag'],
     isOutage: config['for-upgrade'] !== '',

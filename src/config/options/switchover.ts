@@ -16,8 +16,9 @@ const TO = {
 const FORCE = byCommand({
   failover:
     'Proceeds even if the checks find problems that could make clients wait or get errors. It never overrides a ' +
-    'finding that could cause split brain, or lose a synchronous commit. But if pgcm cannot log in to the primary, and ' +
-    'its shutdown outlasts handover-timeout, commits with synchronous_commit = off can be lost.',
+    'finding that could cause split brain, or lose a synchronous commit, and it does not replace accept-loss. But if ' +
+    'the primary admits no logins, it accepts the loss of any unlogged tables and slots. If the shutdown then outlasts ' +
+    'handover-timeout, commits with synchronous_commit = off can be lost too.',
   restart: 'Proceeds although a member is down or fails a check, or no standby can take over.',
   recover: 'Proceeds although most hosts of etcd are up. Use it if their etcd has lost its data.',
   cancel: "Ends a host's turn to reboot, so that a second host can go down.",
@@ -208,6 +209,15 @@ export const switchoverOptions = {
       ...requesting,
     ],
     explain: 'Prints what the command would do, but changes nothing.',
+  }),
+  'accept-loss': option({
+    kind: boolean(),
+    default: false,
+    commands: moving,
+    explain:
+      'Proceeds although the move of the primary, or an upgrade, loses the rows of unlogged tables, the state of ' +
+      'unlogged sequences, or the replication slots of other programs. It also proceeds if pgcm cannot look for them. ' +
+      'It counts only as a flag.',
   }),
   force: option({
     kind: boolean(),

@@ -50,6 +50,7 @@ type PassedOn =
   | 'presence'
   | 'upgrades'
   | 'imports'
+  | 'unlogged'
   | 'log';
 
 /** A member's access to PostgreSQL, its disks and the network. The simulation passes fakes. */

@@ -3,6 +3,7 @@ import { nodeApi, type ClientIdentity } from '../../adapters/grpc/client.js';
 import { listen } from '../../adapters/grpc/listen.js';
 import { isOwnArchive } from '../../adapters/postgres/archive/backup-archive.js';
 import { ForkingDiskProbe } from '../../adapters/postgres/checkup/disk-probe.js';
+import { unloggedTables } from '../../adapters/postgres/checkup/unlogged.js';
 import { PostgresClients } from '../../adapters/postgres/client/local-clients.js';
 import { LocalRoleReader } from '../../adapters/postgres/client/local-role.js';
 import { PostgresLoginProbes } from '../../adapters/postgres/client/login-probes.js';
@@ -145,6 +146,7 @@ export async function nativeOptions(
     },
     clearance: recovery?.clearance,
     countReaders: (signal) => countReaders(local, signal),
+    unlogged: (signal) => unloggedTables(local, signal, 'all'),
     operations: {
       switchover: async (job, options) =>
         (await import('../../cli/switchover/switchover-child.js')).runSwitchover(job, options),

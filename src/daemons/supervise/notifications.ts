@@ -10,7 +10,8 @@ import { callWebhook } from '../../adapters/telemetry/webhook.js';
 import type { ConfigOf } from '../../config/options.js';
 import { clusterIn } from '../../domain/cluster/cluster-name.js';
 import { silentLog as log } from '../../domain/log.js';
-import { lastFailover, primaryChanges } from '../../notify/failovers.js';
+import type { JournalEntry } from '../../domain/operations/operation.js';
+import { lastFailover, lastLoss, primaryChanges } from '../../notify/failovers.js';
 import { Notifier, type KnownReceivers, type SeenFailover } from '../../notify/notifier.js';
 import { statePath } from '../../util/files/state-paths.js';
 import type { Service } from '../../util/tasks/service-group.js';
@@ -55,12 +56,26 @@ export async function notifications(
   const notifier = new Notifier({ host, cluster, store, call: callWebhook, kept, keep });
   const see = (failover: SeenFailover | undefined): void => failover && notifier.seeFailover(failover);
   const following = { pollInterval: POLL_INTERVAL, getTimeout: config['etcd-timeout'], log };
-  const run = (signal: AbortSignal): Promise<void> =>
-    config['cluster-manager'] === 'native'
-      ? new EtcdJournal(etcd).follow(following, (entries) => see(lastFailover(entries)), signal)
-      : topologyStore(etcd, config, log).follow(
-          primaryChanges(() => live().lock !== undefined, see),
-          signal,
-        );
-  return { notifier, services: [registration, { name: 'failovers', run }, ...notifier.services] };
+  const isNative = config['cluster-manager'] === 'native';
+  const onEntries = (entries: readonly JournalEntry[]): void => {
+    const loss = lastLoss(entries);
+    if (isNative) see(lastFailover(entries));
+    if (loss !== undefined) notifier.seeLoss(loss);
+  };
+  const history: Service = {
+    name: 'history',
+    run: (signal) => new EtcdJournal(etcd).follow(following, onEntries, signal),
+  };
+  const failovers: Service = {
+    name: 'failovers',
+    run: (signal) =>
+      topologyStore(etcd, config, log).follow(
+        primaryChanges(() => live().lock !== undefined, see),
+        signal,
+      ),
+  };
+  return {
+    notifier,
+    services: [registration, history, ...(isNative ? [] : [failovers]), ...notifier.services],
+  };
 }

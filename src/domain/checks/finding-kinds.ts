@@ -7,8 +7,11 @@ export type Severity = 'critical' | 'warning';
 export interface KindRow {
   /** `needed`: a problem, but only a note on a standby that would not be promoted. `unknown`: a check got no answer. */
   readonly status?: 'problem' | 'needed' | 'unknown' | 'note';
-  /** `target`: overridable on the next primary, and a notice elsewhere, because the move may be the cure. */
-  readonly switchover?: 'forbids' | 'overridable' | 'target' | 'notice';
+  /**
+   * - `target`: overridable on the next primary, and a notice elsewhere, because the move may be the cure.
+   * - `loss`: forbids, and is a notice with --accept-loss.
+   */
+  readonly switchover?: 'forbids' | 'overridable' | 'target' | 'loss' | 'notice';
   /** For Prometheus and for notifications. Each problem needs one, or the reason why it has none. */
   readonly alert?: Severity | { readonly none: string };
   /** What it takes away. `clients`: the writes of some. `spare`: nothing yet. Without this, a failover is in doubt. */
@@ -19,8 +22,6 @@ export interface KindRow {
   readonly transient?: true;
   /** Whether work that stops a host or the cluster on purpose causes this. It then has no alert. */
   readonly planned?: true;
-  /** Whether a move of the primary loses the data that this names. */
-  readonly loses?: true;
   /** How long a switchover waits for it to end. */
   readonly wait?: Milliseconds;
 }
@@ -90,7 +91,7 @@ export const findingKinds = {
   slot: { status: 'note', switchover: 'notice', alert: 'warning' },
   'huge-pages': { status: 'note' },
   'left-slot': { status: 'note' },
-  'slot-not-ready': { status: 'note', switchover: 'target', wait: 20_000, loses: true },
+  'slot-not-ready': { status: 'note', switchover: 'loss', wait: 20_000 },
   wraparound: { status: 'problem', switchover: 'notice', alert: 'critical', harms: 'spare' },
   'wraparound-stop': { status: 'problem', switchover: 'overridable', alert: 'critical', harms: 'writes' },
   // Configuration
@@ -188,11 +189,12 @@ export const findingKinds = {
   'session-aborted': { switchover: 'notice' },
   'not-prepared': { switchover: 'notice' },
   'forced-handover': { switchover: 'notice' },
-  'logical-slots': { switchover: 'notice', loses: true },
+  'logical-slots': { switchover: 'loss' },
   'base-backup': { switchover: 'notice' },
-  'unlogged-tables': { switchover: 'notice', loses: true },
-  'unlogged-sequences': { switchover: 'notice', loses: true },
-  'physical-slots': { switchover: 'notice', loses: true },
+  'unlogged-tables': { switchover: 'loss' },
+  'unlogged-sequences': { switchover: 'loss' },
+  'physical-slots': { switchover: 'loss' },
+  'loss-unknown': { switchover: 'loss', wait: 5_000 },
   statistics: { switchover: 'notice' },
   'half-done': { switchover: 'notice' },
   'direct-clients': { switchover: 'notice' },

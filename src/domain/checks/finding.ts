@@ -18,14 +18,16 @@ export interface Finding {
 /** A finding with the full weight of its kind. src/checks/findings/all.ts lowers it where the table says so. */
 export function finding(kind: FindingKind, subject: string, text: string, wayOut = ''): Finding {
   const { status = 'note', switchover = 'notice' } = rowOf(kind);
-  const weight = switchover === 'notice' && status !== 'note' ? 'forbids' : switchover;
+  const weight =
+    switchover === 'loss' || (switchover === 'notice' && status !== 'note') ? 'forbids' : switchover;
   return { weight: weight === 'target' ? 'overridable' : weight, kind, subject, text, wayOut };
 }
 
 /** A harmless case of its kind. */
 export const notice: typeof finding = (...parts) => asNotice(finding(...parts));
 
-export const isLoss = ({ kind }: Finding): boolean => rowOf(kind).loses === true;
+/** Whether the finding names data that a move of the primary loses, or may lose. */
+export const isLoss = ({ kind }: Finding): boolean => rowOf(kind).switchover === 'loss';
 
 export const asNotice = (found: Finding): Finding => ({ ...found, weight: 'notice' });
 

@@ -21,6 +21,8 @@ export interface NotifyState {
   readonly open: readonly OpenProblem[];
   /** The id of the last failover that needs no message. */
   readonly failover: string;
+  /** The same for the entries of the history about a loss. */
+  readonly loss?: string | undefined;
   readonly failure: string;
   readonly heartbeatFailure: string;
 }

@@ -205,6 +205,8 @@ export interface SwitchoverResult {
   readonly failure: string;
   /** What the move would lose without consent. Omitted if nothing. */
   readonly losses?: readonly Finding[];
+  /** What the checks have found. Of a trial, only what is not in its way. */
+  readonly findings?: readonly Finding[];
 }
 
 /** The result of a switchover whose host has died, or that a failover has made needless. */
@@ -283,7 +285,7 @@ export interface Leadership {
 export interface JournalEntry {
   readonly id: string;
   readonly at: string;
-  /** `failover`, `needless-failover`, `promotion`, `repair`, or the kind of an operation. */
+  /** `failover`, `needless-failover`, `promotion`, `repair`, `loss`, or the kind of an operation. */
   readonly kind: string;
   /** Who asked for it. Empty if pgcm has acted by itself. */
   readonly by: string;

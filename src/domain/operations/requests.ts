@@ -35,6 +35,7 @@ export const switchoverOptionNames = [
   'rejoin-timeout',
   'no-rejoin',
   'force',
+  'accept-loss',
   'terminate-blockers',
   'max-lag',
   'resume-timeout',

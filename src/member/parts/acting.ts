@@ -41,7 +41,7 @@ export function actingParts({ options, member, shared, news, log, isNative }: Co
         onAnswer: news.decisionDue.tell,
       })
     : undefined;
-  const chronicle = isNative ? new Chronicle(operations.journal, log) : undefined;
+  const chronicle = isNative ? new Chronicle(operations.journal, log, options.unlogged) : undefined;
   const changes = new Latest(undefined);
   const handover = new Handover({
     member,

@@ -47,8 +47,12 @@ export function beginPause(
 ): <K extends 'paused' | 'ended'>(kind: K) => Promise<Reached<K>> {
   const child = pauser();
   const changed = new WakeUp();
-  // No server stops, so a checkpoint would save no time.
-  const switchoverOptions: SwitchoverOverrides = { ...operation.switchoverOptions, 'no-checkpoint': 'true' };
+  // No server stops, so a checkpoint would save no time, and no unlogged table is emptied.
+  const switchoverOptions: SwitchoverOverrides = {
+    ...operation.switchoverOptions,
+    'no-checkpoint': 'true',
+    'accept-loss': 'true',
+  };
   child.start({ id: operation.id, limit: operation.maxPause, switchoverOptions }, isTrial, () =>
     changed.now(),
   );

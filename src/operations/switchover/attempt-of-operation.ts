@@ -1,3 +1,4 @@
+import { isRefusedLoss } from '../../domain/checks/losses.js';
 import { idInAttempt, type SwitchoverResult } from '../../domain/operations/operation.js';
 import type { HistoryStore, LockView } from '../../domain/stores.js';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
@@ -80,10 +81,15 @@ export const hasAskedForMove = ({ status, steps }: SwitchoverReport): boolean =>
 
 /** What the operation stores about its switchover. */
 export function resultOf(report: SwitchoverReport): SwitchoverResult {
-  const { status, outcome, message, steps } = report;
-  if (status === exitStatus.done) return { ending: 'done', failure: '' };
-  if (hasAskedForMove(report)) return { ending: 'failed-after-move', failure: AFTER_MOVE + message };
+  const { status, outcome, message, steps, findings } = report;
+  const found = findings.length > 0 && { findings };
+  if (status === exitStatus.done) return { ending: 'done', failure: '', ...found };
+  if (hasAskedForMove(report))
+    return { ending: 'failed-after-move', failure: AFTER_MOVE + message, ...found };
+  const losses = findings.filter(isRefusedLoss);
+  if (losses.length > 0 && outcome === 'refused')
+    return { ending: 'refused', failure: message, losses, ...found };
   const failed = steps.find(({ error }) => error !== '')?.name;
   const isRefused = outcome !== 'interrupted' && (failed === 'check' || failed === 'lock');
-  return { ending: isRefused ? 'refused' : 'failed', failure: message };
+  return { ending: isRefused ? 'refused' : 'failed', failure: message, ...found };
 }

@@ -4,6 +4,7 @@ import { PgcmError } from '../../domain/errors.js';
 import type { HostProbe } from '../../domain/cluster/host-probe.js';
 import type { Log } from '../../domain/log.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
+import type { Journal } from '../../domain/operations/operation.js';
 import type { Route } from '../../domain/routing/route.js';
 import type {
   FailoverLock,
@@ -55,6 +56,8 @@ export interface SwitchoverPorts extends Pick<Sources, 'coordination' | 'alarms'
   readonly proxies: ProxyRegistry;
   readonly topology: Pick<TopologyStore, 'read'>;
   readonly history: HistoryStore;
+  /** Takes what a move back has lost. */
+  readonly journal?: Pick<Journal, 'add'>;
   /** Without this, a member that does not answer always refuses the switchover. */
   readonly probeHost?: HostProbe;
   /** Findings about the host on which this command runs. */
@@ -126,8 +129,10 @@ export interface SwitchoverContext extends SwitchoverPorts {
   facts: Facts | undefined;
   findings: readonly Finding[];
   plan: PlannedMove | undefined;
-  /** What the step `check` has found out about unlogged tables. The search is not repeated. */
-  unlogged: readonly Finding[] | undefined;
+  /** The last search for unlogged tables. `of` is the primary and its timeline. */
+  unlogged:
+    | { readonly of: string; readonly at: Milliseconds; readonly findings: readonly Finding[] }
+    | undefined;
   /** Set by the step `checkpoint`, which may be repeated. */
   isTargetWarm: boolean;
   pace: DiskPace;

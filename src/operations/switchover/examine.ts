@@ -4,21 +4,13 @@ import { events } from '../../domain/events.js';
 import type { Limit, Milliseconds } from '../../domain/time.js';
 import { isOnLostHost } from '../../checks/findings/absent.js';
 import { blockingFindings, switchoverFindings } from '../../checks/findings/all.js';
-import { unloggedFindings } from '../../checks/findings/losses.js';
 import { chooseTarget } from '../../checks/findings/standbys.js';
-import {
-  addressOf,
-  ask,
-  askPatiently,
-  observe,
-  primaryNode,
-  REHEARSAL_TIMEOUT,
-  valueOf,
-} from '../../checks/observe.js';
+import { addressOf, ask, observe, primaryNode, REHEARSAL_TIMEOUT, valueOf } from '../../checks/observe.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
 import { formatDuration } from '../../domain/spans.js';
 import type { PlannedMove, SwitchoverContext, SwitchoverOptions } from './context.js';
+import { searchLosses } from './losses.js';
 import { forecastFindings } from './forecast.js';
 import { rehearsalKinds } from '../../checks/findings/rehearsal.js';
 import { findingKinds, rowOf, type KindRow } from '../../domain/checks/finding-kinds.js';
@@ -72,24 +64,12 @@ export async function examine(
   if (listed !== undefined && monotonic() - observedAt > STILL_FRESH)
     return examine(context, signal, rehearsalAge);
   context.facts = { ...facts, proxies: listed ?? facts.proxies };
-  context.findings = [...switchoverFindings(context.facts, options, context.holder.id), ...ofCaller];
+  context.findings = [
+    ...switchoverFindings(context.facts, options, context.holder.id),
+    ...ofCaller,
+    ...(await searchLosses(context, context.facts, inspectionTimeout(options), signal)),
+  ];
   context.plan = planFrom(context);
-  const primary = context.plan && primaryNode(context.facts);
-  // Without a role, pgcm cannot look for tables. The finding `no-role` says so.
-  if (primary !== undefined && valueOf(primary.inspection)?.postgres?.withoutRole === undefined) {
-    const { api, name } = primary;
-    const timeout = inspectionTimeout(options);
-    const { patience = 0 } = options;
-    context.unlogged ??= unloggedFindings(
-      await askPatiently(
-        api,
-        { timeout, patience, ask: (limit, on) => api.unloggedTables(limit, on) },
-        signal,
-      ),
-      name,
-    );
-    context.findings = [...context.findings, ...context.unlogged];
-  }
   // Another obstacle would spoil the forecast, and is the better explanation.
   if (blockingFindings(context.findings, options).length === 0)
     context.findings = [

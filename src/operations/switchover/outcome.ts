@@ -1,4 +1,5 @@
 import { describeError, hasCode } from '../../domain/errors.js';
+import { isRefusedLoss } from '../../domain/checks/losses.js';
 import type { SwitchoverContext } from './context.js';
 import type { PipelineResult } from './pipeline.js';
 
@@ -68,12 +69,12 @@ export function outcomeOf(
       message: `${interrupt.name}: ${undone(context)}, and the primary was not moved (${why})`,
     };
   }
-  // The step `pause` waits for a transaction that the check has found. If that was in vain, the check's finding refuses.
-  const waitedInVain =
+  // The step `pause` waits for a transaction that the check has found, and looks for losses again. Both can refuse.
+  const refusesLate =
     context.pausing === undefined &&
     failure.step === 'pause' &&
-    context.findings?.some(({ kind }) => kind === 'blocker') === true;
-  if ((failure.refuses || waitedInVain) && hasCode(failure.error, 'refused', 'lock-held'))
+    context.findings?.some((one) => one.kind === 'blocker' || isRefusedLoss(one)) === true;
+  if ((failure.refuses || refusesLate) && hasCode(failure.error, 'refused', 'lock-held'))
     return outcome('refused', why);
   return outcome('rolled-back', `${why}; ${undone(context)}, and the primary was not moved`);
 }

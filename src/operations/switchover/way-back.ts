@@ -1,5 +1,8 @@
 import { randomUUID } from 'node:crypto';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
+import { spanOf } from '../../util/time/limits.js';
+import { hasAskedForMove } from './attempt-of-operation.js';
+import { lossEntry } from './loss-entry.js';
 import { newContext, type SwitchoverContext } from './context.js';
 import type { SwitchoverStep } from './pipeline.js';
 import { runSwitchover, type Interruption } from './switchover.js';
@@ -24,13 +27,19 @@ export async function switchOverOrBack(
   // Proxies that hold their clients would refuse a switchover without --force. No check that protects commits yields to it.
   const back = newContext(
     context,
-    { ...options, to: plan.primary, force: true },
+    { ...options, to: plan.primary, force: true, acceptsLoss: true },
     { ...holder, id: randomUUID(), since: new Date().toISOString() },
   );
-  const { status, message } = await runSwitchover(back, interruption, steps);
+  const second = await runSwitchover(back, interruption, steps);
+  const { status, message } = second;
+  const moved = `pgcm has moved the primary back to ${plan.primary}`;
+  const loss = hasAskedForMove(second) ? lossEntry(moved, second.findings) : undefined;
+  // The report of the second switchover has the same findings.
+  if (loss !== undefined)
+    await context.journal?.add(loss, AbortSignal.timeout(spanOf(options.etcdTimeout))).catch(() => undefined);
   return withEnd(
     status === 0
-      ? `pgcm has moved the primary back to ${plan.primary}`
+      ? (loss?.text ?? moved)
       : `pgcm then tried to move the primary back to ${plan.primary}: ${message}`,
   );
 }

@@ -1,3 +1,4 @@
+import { LOSS_ENTRY } from '../../domain/checks/losses.js';
 import type { JournalEntry } from '../../domain/operations/operation.js';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import { formatElapsed } from '../format.js';
@@ -34,7 +35,11 @@ function ofEntry({ at, kind, by, text, elapsed, outcome }: JournalEntry): EventV
   ];
   return {
     at: Date.parse(at),
-    level: outcome ? levelOfOutcome(outcome.result) : kind.endsWith('failover') ? 'problem' : 'well',
+    level: outcome
+      ? levelOfOutcome(outcome.result)
+      : kind.endsWith('failover') || kind === LOSS_ENTRY
+        ? 'problem'
+        : 'well',
     title: outcome ? `${text}: ${outcome.result}` : kind,
     text: details.join('; '),
   };

@@ -29,7 +29,9 @@ export function nodeApi(world: World, endpoint: string): NodeApi {
       (await probeHost({ host: parseAddress(address), ports: [Number(port)] }, within, signal)) === 'answers',
     healthCheck: (limit, signal) => ask(limit, signal, (node, on) => node.healthCheck(on)),
     inspect: (limit, signal) => ask(limit, signal, (node, on) => node.inspect(on)),
-    unloggedTables: (limit, signal) => ask(limit, signal, (node, on) => node.unloggedTables(on)),
+    // The simulated servers have no catalog.
+    unloggedTables: (limit, signal) =>
+      ask(limit, signal, () => Promise.resolve({ names: [], count: 0, skipped: [] })),
     recordSeen: (limit, signal) => ask(limit, signal, (node, on) => node.recordSeen(on)),
     rehearse: (age, limit, signal) =>
       ask(limit, signal, (node, on) => node.rehearse?.(age, on) ?? unsupported()),

@@ -1,85 +1,147 @@
 import type { SomeRelations, UnloggedTables } from '../../../domain/checks/checkup.js';
+import { MOST_NAMES } from '../../../domain/checks/losses.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { sqlState, textOf, withConnection, type PostgresOptions, type Row } from '../client/connection.js';
+import {
+  sqlState,
+  textOf,
+  withConnection,
+  type Connection,
+  type PostgresOptions,
+  type Row,
+} from '../client/connection.js';
+import { guardedDatabases, type GuardedDatabase } from './expendable.js';
 
 /** For one database. */
-const TIME_LIMIT: Milliseconds = 3_000;
+const TIME_LIMIT: Milliseconds = 10_000;
 const CONNECTIONS = 4;
-const MOST_NAMES = 10;
-
-const DATABASES = `SELECT datname::text FROM pg_catalog.pg_database WHERE datallowconn ORDER BY 1`;
 
 /** Fewer forgotten rows do a table no harm. */
 const MANY_CHANGES = 100_000;
+
+/** A larger table counts as having rows, until VACUUM or TRUNCATE has shrunk it. */
+const MOST_READ_BYTES = 16 * 1_024 ** 2;
 
 /** The sequence of an unlogged table starts anew together with its table. */
 const OF_UNLOGGED_TABLE = `
   SELECT FROM pg_depend d JOIN pg_class t ON t.oid = refobjid
   WHERE classid = 'pg_class'::regclass AND objid = c.oid AND refclassid = classid AND t.relpersistence = 'u'`;
 
+const lockedIn = (mode: string): string => `c.oid IN (
+  SELECT relation FROM pg_locks WHERE mode = '${mode}' AND relation IS NOT NULL
+    AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))`;
+
+/** `unread`: only the content can tell. The rows of an open transaction would not be visible in it. */
+const STATE = `CASE
+  WHEN ${lockedIn('AccessExclusiveLock')} THEN 'used'
+  WHEN pg_relation_size(c.oid) = 0 THEN 'empty'
+  WHEN NOT has_table_privilege(c.oid, 'SELECT') OR ${lockedIn('RowExclusiveLock')} THEN 'used'
+  WHEN pg_table_size(c.oid) > ${MOST_READ_BYTES} THEN 'used'
+  ELSE 'unread' END`;
+
 /** The owner of a database can set its search_path, so the query sets its own. */
-const relationsWith = (hasRows: string): string => `
+const relationsWith = (state: string): string => `
   SET search_path = pg_catalog; SET lock_timeout = 100; SET statement_timeout = ${TIME_LIMIT}; SET jit = off;
-  SELECT * FROM (
-    SELECT what, name, (count(*) OVER (PARTITION BY what))::int AS count,
-           row_number() OVER (PARTITION BY what ORDER BY name) AS place
-    FROM (
-      SELECT concat_ws('.', current_database(), nspname, relname) AS name, CASE
-        WHEN relpersistence = 'u' AND relkind = 'r' THEN CASE WHEN ${hasRows} THEN 'tables' END
-        WHEN relpersistence = 'u' AND relkind = 'S' THEN CASE WHEN NOT EXISTS (${OF_UNLOGGED_TABLE}) THEN 'sequences' END
-        WHEN relpersistence = 'p' AND relkind IN ('r', 'm') THEN CASE WHEN ${MANY_CHANGES} <=
-          GREATEST(pg_stat_get_dead_tuples(c.oid), pg_stat_get_mod_since_analyze(c.oid)) THEN 'unvacuumed' END
-      END AS what
-      FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace OFFSET 0) AS relations
-    WHERE what IS NOT NULL) AS found
-  WHERE place <= ${MOST_NAMES}`;
+  SET row_security = off;
+  SELECT c.oid::text, concat_ws('.', nspname, relname) AS name, format('%I.%I', nspname, relname) AS quoted,
+         quote_literal(format('%I.%I', nspname, relname)) AS literal, seqstart::text AS start,
+         CASE WHEN relpersistence = 'p' THEN 'unvacuumed' WHEN relkind = 'S' THEN 'sequences' ELSE 'tables' END AS what,
+         CASE WHEN relpersistence = 'p' THEN 'used' ELSE ${state} END AS state
+  FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace LEFT JOIN pg_sequence ON seqrelid = c.oid
+  WHERE CASE
+    WHEN relpersistence = 'u' THEN relkind = 'r' OR relkind = 'S' AND NOT EXISTS (${OF_UNLOGGED_TABLE})
+    WHEN relpersistence = 'p' AND relkind IN ('r', 'm') THEN ${MANY_CHANGES} <=
+      GREATEST(pg_stat_get_dead_tuples(c.oid), pg_stat_get_mod_since_analyze(c.oid))
+  END
+  ORDER BY pg_stat_get_live_tuples(c.oid)`;
 
 const LOCK_NOT_AVAILABLE = '55P03';
+const NO_SUCH_DATABASE = '3D000';
+
+interface FoundRelation {
+  readonly what: string;
+  readonly name: string;
+}
 
 /**
- * Looks in every database for what no standby has. Reads only the catalog, the statistics and the sizes of files. After
- * an abort, the remaining databases count as skipped.
+ * Looks in every database for what no standby has, and leaves out what is expendable. After an abort, the remaining
+ * databases count as skipped.
+ * @param which `all` includes the empty tables and the unused sequences
  */
-export async function unloggedTables(options: PostgresOptions, signal: AbortSignal): Promise<UnloggedTables> {
-  const rows = await withConnection(options, TIME_LIMIT, signal, (connection) => connection.query(DATABASES));
-  const waiting = rows.map(({ datname }) => textOf(datname));
-  const found: Row[] = [];
-  const skipped: string[] = [];
-  const look = async (database: string): Promise<void> => {
-    const relations = await withConnection({ ...options, database }, TIME_LIMIT, signal, (connection) =>
-      connection.query(relationsWith('pg_relation_size(c.oid) > 0')).catch((error: unknown) => {
-        // The size of a locked table cannot be read. Name all tables, rather than none.
-        if (sqlState(error) === LOCK_NOT_AVAILABLE) return connection.query(relationsWith('true'));
-        throw error;
-      }),
-    );
-    found.push(...relations);
-  };
+export async function unloggedTables(
+  options: PostgresOptions,
+  signal: AbortSignal,
+  which: 'used' | 'all' = 'used',
+): Promise<UnloggedTables> {
+  const waiting = [...(await withConnection(options, TIME_LIMIT, signal, guardedDatabases))];
+  const found: (readonly FoundRelation[])[] = [];
+  const failed: GuardedDatabase[] = [];
   const work = async (): Promise<void> => {
     while (!signal.aborted) {
       const database = waiting.shift();
       if (database === undefined) return;
-      await look(database).catch(() => skipped.push(database));
+      await withConnection({ ...options, database: database.name }, TIME_LIMIT, signal, (connection) =>
+        relationsIn(connection, database, which),
+      ).then(
+        (relations) => found.push(relations),
+        (error: unknown) => sqlState(error) === NO_SUCH_DATABASE || failed.push(database),
+      );
     }
   };
   await Promise.all(Array.from({ length: CONNECTIONS }, work));
-  const [sequences, unvacuumed] = [sumUp(found, 'sequences'), sumUp(found, 'unvacuumed')];
+  const [sequences, unvacuumed] = [sumUp(found.flat(), 'sequences'), sumUp(found.flat(), 'unvacuumed')];
+  const skipped = [...failed, ...waiting].filter(({ isAllExpendable }) => !isAllExpendable);
   return {
-    ...sumUp(found, 'tables'),
-    skipped: [...skipped, ...waiting].sort().slice(0, 10_000),
+    ...sumUp(found.flat(), 'tables'),
+    skipped: skipped
+      .map(({ name }) => name)
+      .sort()
+      .slice(0, 10_000),
     ...(sequences.count > 0 && { sequences }),
     ...(unvacuumed.count > 0 && { unvacuumed }),
   };
 }
 
-function sumUp(found: readonly Row[], kind: string): SomeRelations {
-  const rows = found.filter(({ what }) => what === kind);
-  return {
-    names: rows
-      .map(({ name }) => textOf(name))
-      .sort()
-      .slice(0, MOST_NAMES),
-    // Each row has the count of its database.
-    count: rows.reduce((sum, { place, count }) => sum + (Number(place) === 1 ? Number(count) : 0), 0),
-  };
+async function relationsIn(
+  connection: Connection,
+  database: GuardedDatabase,
+  which: 'used' | 'all',
+): Promise<readonly FoundRelation[]> {
+  const all = relationsWith(`'used'`);
+  const rows = await connection
+    .query(which === 'all' ? all : relationsWith(STATE))
+    .catch((error: unknown) => {
+      // The size of a table that has just been locked cannot be read. Name all tables, rather than none.
+      if (sqlState(error) === LOCK_NOT_AVAILABLE) return connection.query(all);
+      throw error;
+    });
+  const found: FoundRelation[] = [];
+  let hasSeenRows = false;
+  for (const row of rows) {
+    const [what, name, state] = [textOf(row['what']), textOf(row['name']), textOf(row['state'])];
+    if (state === 'empty' || (what !== 'unvacuumed' && database.isExpendable(name))) continue;
+    // The tables that the statistics call emptiest come first. Reading the rest would not change the verdict.
+    if (state === 'unread' && !(what === 'tables' && hasSeenRows)) {
+      if (!(await isUsed(connection, row).catch(() => true))) continue;
+      hasSeenRows ||= what === 'tables';
+    }
+    found.push({ what, name: `${database.name}.${name}` });
+  }
+  return found;
+}
+
+/**
+ * The planner evaluates the functions in a table's index expressions, and would do so with pgcm's rights. So a table is
+ * read with COPY, and the query of a sequence is planned only if its name still has the same OID.
+ */
+async function isUsed(connection: Connection, row: Row): Promise<boolean> {
+  const [quoted, literal, oid, start] = ['quoted', 'literal', 'oid', 'start'].map((key) => textOf(row[key]));
+  if (row['what'] === 'tables') return (await connection.count(`COPY ${quoted} TO STDOUT`)) !== 0;
+  const [answer] = await connection.query(`
+    SELECT CASE WHEN ${literal}::regclass::oid = ${oid} THEN (SELECT is_called OR last_value <> ${start} FROM ${quoted}) END AS used`);
+  return answer?.['used'] !== false;
+}
+
+function sumUp(found: readonly FoundRelation[], kind: string): SomeRelations {
+  const names = found.flatMap(({ what, name }) => (what === kind ? name : []));
+  return { names: names.sort().slice(0, MOST_NAMES), count: names.length };
 }

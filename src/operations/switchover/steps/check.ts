@@ -66,6 +66,7 @@ async function examineAfterRestarts(
     if (job !== undefined && job.id !== awaited)
       log.info(events.checkWaiting, {}, `waiting while another job advances: ${describeJob(job)}`);
     awaited = job?.id;
+    if (job === undefined) context.unlogged = undefined;
     await sleep(RESTART_INTERVAL, signal);
   }
 }

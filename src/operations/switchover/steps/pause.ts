@@ -9,6 +9,8 @@ import { extendedBy, spanOf } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../domain/spans.js';
 import { hasPausedNow, StillBusy, WAY_OUT } from '../acknowledgements.js';
 import { attemptOf, openWatches, type Pausing, type SwitchoverContext } from '../context.js';
+import { inspectionTimeout, requireNone } from '../examine.js';
+import { newLosses } from '../losses.js';
 import { all } from '../nodes.js';
 import { FIRST_ATTEMPT, pauseAll, pauseNode, prepare, requestPause } from '../pausing/attempt.js';
 import { nameBlockers, remainingTransactions } from '../pausing/blockers.js';
@@ -26,6 +28,9 @@ import { expectedMove, exchangeDelay } from '../pausing/pace.js';
  * to report the reason.
  */
 const GRACE: Milliseconds = 2_000;
+
+/** After a longer search for losses, the preparations are repeated, so that the pause stays short. */
+const SLOW_SEARCH: Milliseconds = 500;
 
 /**
  * Pauses the PgBouncers. During a pause, PgBouncer lets open transactions finish, but makes new transactions wait.
@@ -60,10 +65,16 @@ export const pause: SwitchoverStep<SwitchoverContext> = {
     const { options } = context;
     // Opening a watch takes two round trips to etcd. Open the watches now, while clients are not yet paused.
     await openWatches(context).proxies.first(options.etcdTimeout, signal);
+    const refuseLosses = async (on: AbortSignal): Promise<void> =>
+      requireNone(await newLosses(context, inspectionTimeout(options), on));
     const prepareAgain = async (on: AbortSignal): Promise<void> => {
+      await refuseLosses(on);
       await checkpoint.run(context, on);
       await catchUp.run(context, on);
     };
+    const preparedAt = monotonic();
+    await refuseLosses(signal);
+    if (monotonic() - preparedAt > SLOW_SEARCH) await prepareAgain(signal);
     const mayRenew = mayRepeat(context) && options.isOutage !== true;
     if (mayRenew && (await renewConnections(context, () => pauseBriefly(context, signal), signal)))
       await prepareAgain(signal);

@@ -37,7 +37,7 @@ const once: SwitchoverStep<SwitchoverContext> = withStepTimeout({
     if (outcome.kind === 'streaming') {
       const fields = { node: old, already: outcome.already };
       log.info(events.clientsRejoin, fields, 'the old primary is a streaming standby');
-      const hasUnlogged = context.unlogged?.some(({ kind }) => kind === 'unlogged-tables') === true;
+      const hasUnlogged = context.findings.some(({ kind }) => kind === 'unlogged-tables');
       if (handsOver(context) && outcome.wasClean !== true)
         context.findings = [...context.findings, cutShutdownNotice(old, outcome.cut, hasUnlogged)];
       return;

@@ -8,7 +8,7 @@ import type {
 import { hasCode, PgcmError } from '../../../../domain/errors.js';
 import type { Etcd } from '../../client/client.js';
 import type { KeyValue } from '../../client/kv.js';
-import { id, list, object, RecordReader, text } from '../json-record.js';
+import { id, list, object, RecordReader, sparse, text } from '../json-record.js';
 import { keys, notifyKeys } from '../keys.js';
 import { changeRecord, putRecord } from '../put-record.js';
 import { StoredRecord } from '../stored-record.js';
@@ -16,18 +16,25 @@ import { StoredRecord } from '../stored-record.js';
 export const notifyState = new StoredRecord<NotifyState>(
   'state of the notifications',
   400_000,
-  object({
-    id: id('Changes with each `pgcm notify setup`.'),
-    sender: text(256, 'The host that sends, while it lives. Empty at first.'),
-    open: list(
-      object({ kind: text(64, 'The kind of the finding, or `failover`.'), subject: text(256, 'Its hosts.') }),
-      1_000,
-      'The problems whose end the receiver has yet to hear of.',
-    ),
-    failover: text(300, 'The id of the last failover that needs no message.'),
-    failure: text(500, 'Why the last message has not arrived. Empty if it has.'),
-    heartbeat_failure: text(500, 'The same for the heartbeat.'),
-  }),
+  sparse(
+    object({
+      id: id('Changes with each `pgcm notify setup`.'),
+      sender: text(256, 'The host that sends, while it lives. Empty at first.'),
+      open: list(
+        object({
+          kind: text(64, 'The kind of the finding, or `failover`.'),
+          subject: text(256, 'Its hosts.'),
+        }),
+        1_000,
+        'The problems whose end the receiver has yet to hear of.',
+      ),
+      failover: text(300, 'The id of the last failover that needs no message.'),
+      loss: text(300, 'The id of the last loss that needs no message. Omitted at first.').optional(),
+      failure: text(500, 'Why the last message has not arrived. Empty if it has.'),
+      heartbeat_failure: text(500, 'The same for the heartbeat.'),
+    }),
+    'loss',
+  ),
 );
 
 export function notifyIn(kvs: readonly KeyValue[]): NotifyReading | undefined {

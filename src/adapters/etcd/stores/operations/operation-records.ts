@@ -176,7 +176,7 @@ const storedEntry = sparse(
   object({
     id: id('The id of the entry.'),
     at: date('When it began.'),
-    kind: id('failover, needless-failover, promotion, repair, or the kind of an operation.'),
+    kind: id('failover, needless-failover, promotion, repair, loss, or the kind of an operation.'),
     by: text(200, 'Who asked for it. Empty if pgcm has acted by itself.'),
     text: text(2_000, 'What happened, and why.'),
     elapsed_ms: duration('How long it took. Omitted if not known.').optional(),

@@ -91,7 +91,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
       'pgcm failover',
       'pgcm failover --to pg03 --terminate-blockers 30s',
     ],
-    options: ['to', 'dry-run', 'at', 'terminate-blockers', 'quiet-timeout', 'accept-loss', 'force', 'json'],
+    options: ['to', 'dry-run', 'at', 'terminate-blockers', 'accept-loss', 'force', 'json'],
   },
   maintenance: {
     examples: ['pgcm maintenance on', 'pgcm maintenance off', 'pgcm maintenance on pg02'],

@@ -63,7 +63,11 @@ describe("PostgreSQL's regression suite on the primary, with backups and a poole
     await untilWell(hosts, 'app1');
   });
 
-  it('leaves a cluster that can switch over', () => switchOver(hosts, 'pg01'));
+  it('leaves a cluster that can switch over', async () => {
+    // The suite leaves unlogged tables and sequences behind.
+    await primary.check(`sql "ALTER DATABASE regression SET pgcm.accept_loss = '*'"`);
+    await switchOver(hosts, 'pg01');
+  });
 
   it('leaves WAL that the earlier backup replays', async () => {
     await hosts.check('pg01', 'pgcm backup verify', patient);

@@ -57,12 +57,13 @@ describe(`logical replication slots in a native cluster with PostgreSQL ${versio
   const slotSettings = async ({ data }: NativeMember) =>
     Object.keys(await readSettings(data)).filter((name) => /_slots$|feedback/.test(name));
 
-  it('an ordinary slot changes no setting, and a switchover warns that it loses the slot', async (t) => {
+  it('an ordinary slot changes no setting, and a switchover loses it only with consent', async (t) => {
     const old = primary;
     await old.ask(`SELECT pg_create_logical_replication_slot('ordinary', 'pgoutput')`);
     t.after(() => old.ask(`SELECT pg_drop_replication_slot('ordinary')`));
+    assert.match(await pgcm(3, 'failover'), /logical replication slots.*: ordinary.*--accept-loss/);
     assert.match(
-      await switchOver(),
+      await switchOver('--accept-loss'),
       /loses these logical replication slots, and their unread changes: ordinary/,
     );
     assert.deepEqual(await Promise.all(cluster.members.map(slotSettings)), [[], [], []]);
@@ -207,7 +208,7 @@ describe(`logical replication slots in a native cluster with PostgreSQL ${versio
     );
   });
 
-  it('a switchover to a standby without a copy needs --force', async () => {
+  it('a switchover to a standby without a copy needs --accept-loss', async () => {
     // Nobody reads this slot, so it stays behind the rows that a later copy could rely on.
     const standbys = cluster.others(primary);
     await Promise.all(standbys.map((member) => member.stop()));
@@ -221,7 +222,10 @@ describe(`logical replication slots in a native cluster with PostgreSQL ${versio
     await soon('status names the slot', async () =>
       /no usable copy.*: unread/.test((await primary.pgcm('status')).stdout),
     );
-    assert.match(await pgcm(3, 'failover'), /no usable copy of these failover slots.*: unread.*--force/);
-    await switchOver('--force');
+    assert.match(
+      await pgcm(3, 'failover', '--force'),
+      /no usable copy of these failover slots.*: unread.*--accept-loss/,
+    );
+    await switchOver('--accept-loss');
   });
 });

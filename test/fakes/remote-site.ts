@@ -65,7 +65,8 @@ export class RemoteSite {
 
   context(options: Partial<SwitchoverContext['options']> = {}): SwitchoverContext {
     return {
-      ...this.cluster.context({ ...patient, ...options }),
+      // These hosts have no role in PostgreSQL, so pgcm cannot see what a move loses.
+      ...this.cluster.context({ ...patient, acceptsLoss: true, ...options }),
       apis: this.supervises.map(({ api }) => api),
       topology: this.topologies,
     };

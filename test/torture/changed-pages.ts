@@ -8,6 +8,7 @@ export const oldRows = 'old_rows';
 /** Creates a table that is larger than shared_buffers. The table is unlogged, so its rows cause no WAL. */
 const fillBuffers = `
   CREATE UNLOGGED TABLE IF NOT EXISTS filler (id int PRIMARY KEY, content text);
+  ALTER DATABASE app SET pgcm.accept_loss = 'public.filler';
   ALTER TABLE filler ALTER content SET STORAGE PLAIN;
   INSERT INTO filler SELECT i, repeat('x', 7000) FROM generate_series(1, 10000) i ON CONFLICT DO NOTHING;
   CHECKPOINT`;

@@ -43,7 +43,7 @@ after(() => types.close());
 const notSent = [
   // The caller knows whom it has asked.
   /^(inspect\.manager\.obstacles|forecastMove)\.\d\.(subject|isRunning)$/,
-  /^switchoverReport\.findings\.\d\.isRunning$/,
+  /^(switchoverReport\.findings|operationRecord\.losses)\.\d\.isRunning$/,
   // Only the publisher on the same host reads these.
   /^inspect\.manager\.topology\.(data|replacedWithin|silenceTimeout)$/,
   /^inspect\.manager\.topology\.members\.\d\.(lag|replayLag|draining|closed|suspectsHang)$/,

@@ -59,7 +59,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     assert.equal(outcome, 'done', message);
     assert.deepEqual([from?.name, to?.name, site.route], ['pg01', 'pg02', '10.77.0.12']);
     assert.equal(site.patroni.changes.length, 1);
-    assert.deepEqual(kinds(findings), ['notice no-role']);
+    assert.deepEqual(kinds(findings), ['notice no-role', 'notice loss-unknown']);
     const { deeds } = site.cluster;
     assert.ok(deeds.indexOf('pause app01') < deeds.indexOf('resume app01 10.77.0.12'));
   });

@@ -30,7 +30,7 @@ describe('a move of a primary that has an unlogged table', () => {
     });
 
   before(async () => {
-    site = await operatedCluster();
+    site = await operatedCluster('', undefined, { members: 2 });
     primary = await site.cluster.primary();
     await primary.ask('CREATE UNLOGGED TABLE carts AS SELECT 1 AS id');
     await pgcm(0, 'notify', 'setup', await receiver.start());

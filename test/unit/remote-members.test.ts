@@ -125,7 +125,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     await site.supervises[0]?.kill();
     const { outcome, message, findings } = await site.failover();
     assert.equal(outcome, 'done', message);
-    assert.deepEqual(kinds(findings), ['notice unreachable', 'notice no-role']);
+    assert.deepEqual(kinds(findings), ['notice unreachable', 'notice no-role', 'notice loss-unknown']);
   });
 
   it('move the primary even if one supervise cannot reach Patroni, and report this problem', async () => {
@@ -141,7 +141,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     site.supervises[0] = { ...isolated, api };
     const { outcome, message, findings } = await site.failover();
     assert.equal(outcome, 'done', message);
-    assert.deepEqual(kinds(findings), ['notice manager-silent', 'notice no-role']);
+    assert.deepEqual(kinds(findings), ['notice manager-silent', 'notice no-role', 'notice loss-unknown']);
   });
 
   it('require --force for a switchover if a hung standby would delay the shutdown of the old primary', async () => {

@@ -30,7 +30,8 @@ describe('a move of a primary that has an unlogged table', () => {
     });
 
   before(async () => {
-    site = await operatedCluster('', undefined, { members: 2 });
+    // Other test files share the processors.
+    site = await operatedCluster('', () => ({ 'pause-expiry': '100s' }), { members: 2 });
     primary = await site.cluster.primary();
     await primary.ask('CREATE UNLOGGED TABLE carts AS SELECT 1 AS id');
     await pgcm(0, 'notify', 'setup', await receiver.start());

@@ -8,6 +8,7 @@ import {
   type EntitlementStore,
   type SeenRecord,
 } from '../domain/replication/entitlement.js';
+import type { Adoption } from '../domain/replication/known-past.js';
 import { withUnprovenPromotion } from '../domain/replication/lost-wal.js';
 import { describeError, hasCode, PgcmError } from '../domain/errors.js';
 import type { TopologyStore } from '../domain/stores.js';
@@ -24,6 +25,8 @@ export interface AdoptedData {
   readonly needsPromotion?: true;
   /** PostgreSQL runs as a primary without standby.signal, which pgcm puts back after each of its own promotions. */
   readonly isPromotedByHand?: true;
+  /** The record's `adoptions` if the cluster goes on with this data. */
+  readonly adoptions?: readonly Adoption[];
 }
 
 export interface AdoptOptions {
@@ -240,6 +243,7 @@ function newRecord(
     entitled: new Map([[node, own.position]]),
     highest: Math.max(own.timeline, seen?.timeline ?? 0, old?.highest ?? 0, published) + TIMELINES_AHEAD,
     ...(old?.formerSystems && { formerSystems: old.formerSystems }),
+    ...(own.adoptions?.length && { adoptions: own.adoptions }),
     ...(own.needsPromotion === true && { adopted: own.timeline }),
   };
 }

@@ -1,5 +1,6 @@
 import type { KeptCommits } from '../../src/domain/replication/lost-wal.js';
-import type { MemberWal } from '../../src/domain/replication/own-wal.js';
+import type { KnownPast } from '../../src/domain/replication/known-past.js';
+import type { MemberWal, PastComparison } from '../../src/domain/replication/own-wal.js';
 import type { LostCommits } from '../../src/domain/replication/recovery.js';
 import type { Upstream } from '../../src/domain/server.js';
 import { OwnCommits } from '../../src/member/observe/wal/own-commits.js';
@@ -27,6 +28,13 @@ export class FakeOwnWal implements MemberWal {
   restoreCommand = false;
   isEarlierData = false;
 
+  known: KnownPast | undefined;
+  hasStandbySignal = true;
+  comparison: PastComparison | Error = {};
+  /** `since` and `mustCount` of each comparison. */
+  readonly compared: [number, boolean][] = [];
+  isTwinOfSource = false;
+
   hasRestoreCommand = () => answer(this.restoreCommand);
   timeline = () => answer(this.newest);
   endOf = () => answer(this.end);
@@ -47,6 +55,17 @@ export class FakeOwnWal implements MemberWal {
     isMarked: () => answer(this.isEarlierData),
     unmark: () => Promise.resolve(void (this.isEarlierData = false)),
   };
+  readonly past: MemberWal['past'] = {
+    read: () => answer(this.known),
+    write: (past) => Promise.resolve(void (this.known = past)),
+    hasStandbySignal: () => answer(this.hasStandbySignal),
+    compare: (_primary, since, mustCount) => {
+      this.compared.push([since, mustCount]);
+      return answer(this.comparison);
+    },
+    isTwinOf: () => answer(this.isTwinOfSource),
+    isolate: () => Promise.resolve(void (this.isEarlierData = true)),
+  };
   readonly kept = {
     read: () => answer(this.note),
     write: (note: KeptCommits | undefined) => Promise.resolve(void (this.note = note)),
@@ -56,5 +75,5 @@ export class FakeOwnWal implements MemberWal {
 /** For a stand-in of the observer. */
 export function walParts(wal = new FakeOwnWal()) {
   const proof = { isProven: true, expectedStops: 0, expectStop: (): void => void (proof.expectedStops += 1) };
-  return { wal, proof, commits: new OwnCommits(wal) };
+  return { wal, proof, commits: new OwnCommits(wal, 'pg02') };
 }

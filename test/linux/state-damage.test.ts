@@ -97,6 +97,7 @@ const rows: Record<StateFile, Row> = {
   'etcd-copy.json': { sound: { cluster: '1', members: [], apps: [], keys: [] }, read: readEtcdCopy },
   'lost-commits.json': { sound: lostCommits.stored(none), read: () => storedLostCommits(folder, 'pg01').then((found) => found && isHarmless(found)), assumed: false },
   'kept-commits.json': { sound: keptCommits.stored({ ...none, isGivenUp: true }), read: async () => (await ownWal(options).kept.read())?.isGivenUp, assumed: false },
+  'known-past.json': { sound: { system: '7', timeline: 2, adoptions: [] }, read: () => ownWal(options).past.read() },
   'notify.json': { sound: { id: '1', webhook: '', heartbeat: '' }, read: readReceivers },
   'follower/record.json': { sound: { pgcm_follower: 1, dataDirectory: '/data', location: '/backups', system: '7', delay: 0 }, read: () => follower.record() },
   'follower/released': { sound: '00000002000000000000000A 000000010000000000000008 000000010000000000000009\n', read: () => follower.released() },

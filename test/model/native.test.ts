@@ -33,6 +33,7 @@ const absences: Record<DecisionName, Absence> = {
   stuck: 'this model has no damaged WAL',
   fetch: 'forgetting.ts covers it',
   'kept-commits': 'forgetting.ts covers a disk that loses WAL',
+  uncompared: 'twins.ts covers promotions by hand',
   'ordered-discard': 'forgetting.ts covers a disk that loses WAL',
   'ordered-repair': ordered,
   'ordered-rebuild': ordered,

@@ -30,5 +30,5 @@ async function unarchivedWarning(member: string, dataDirectory: string): Promise
   const status = new ArchiveStatus(dataDirectory);
   const ready = await status.names('ready');
   if (ready.length === 0) return '';
-  return `This also discards the WAL files (${ready.length}) that ${member} had not archived before it joined. If it wrote them as this cluster's primary, your archive may lack them: copy ${status.wal} first.\n`;
+  return `This also discards the WAL files (${ready.length}) that ${member} has not archived. If it wrote them as this cluster's primary, your archive may lack them: copy ${status.wal} first.\n`;
 }

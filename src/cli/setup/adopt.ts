@@ -1,5 +1,3 @@
-import { stat } from 'node:fs/promises';
-import { join } from 'node:path';
 import { adopt, type AdoptedData } from '../../member/adopt.js';
 import { viewOf } from '../../member/view/topology.js';
 import { createDefaultManager } from '../../managers/registry.js';
@@ -9,10 +7,11 @@ import type { CoordinationStore } from '../../domain/cluster/coordination.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import { oneLine } from '../../domain/one-line.js';
 import { readControlFile } from '../../adapters/postgres/data/control-file.js';
+import { adoptionsOfData, hasStandbySignal } from '../../adapters/postgres/data/known-past-file.js';
+import { timelineReached } from '../../domain/replication/ancestry.js';
 import { listens } from '../../util/net/listens.js';
 import { LocalPostgres } from '../../adapters/postgres/client/postgres.js';
 import { seenRecord } from '../../adapters/postgres/replication/seen-record.js';
-import { ifExists } from '../../util/files/if-exists.js';
 import { requireKnownFormat } from '../../util/files/state-format.js';
 import type { Command } from '../context.js';
 import { postgresOptions } from '../../daemons/local-postgres.js';
@@ -101,14 +100,19 @@ async function ownData(
   }
   const control = await readControlFile(directory, { binDir: config['postgres-bin-dir'], timeout }, signal);
   const { systemIdentifier: system, timeline, checkpoint: position, state } = control;
-  if (state !== 'in production') return { system, timeline, position, state, needsPromotion: true };
+  const place = { dataDirectory: directory, stateDirectory: config['agent-state-dir'] };
+  if (state !== 'in production') {
+    const adoptions = await adoptionsOfData(place, system, timelineReached(control));
+    return { system, timeline, position, state, adoptions, needsPromotion: true };
+  }
   const postgres = new LocalPostgres(postgresOptions(config, await postgresTls(config)));
   try {
-    const probe = await postgres.probe(signal);
-    const isPromotedByHand = (await ifExists(stat(join(directory, 'standby.signal')))) === undefined;
+    const current = Math.max(timeline, (await postgres.probe(signal)).timeline);
+    const isPromotedByHand = !(await hasStandbySignal(place));
     return {
       system,
-      timeline: Math.max(timeline, probe.timeline),
+      timeline: current,
+      adoptions: await adoptionsOfData(place, system, current),
       position,
       state,
       ...(isPromotedByHand && { isPromotedByHand }),

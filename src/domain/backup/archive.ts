@@ -14,6 +14,8 @@ export interface ArchiveStanding {
   readonly isClaiming: boolean;
   /** Whether another member works as the confirmed primary. */
   readonly hasOtherPrimary: boolean;
+  /** Whether this member's WAL files may have the names of the cluster's, but other content. */
+  readonly isUncompared?: boolean;
 }
 
 export interface ArchiveKeeping {

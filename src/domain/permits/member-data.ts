@@ -45,6 +45,8 @@ export function mayReplaceData(evidence: ReplaceEvidence): ReplacePermit | strin
     return 'the record in etcd still allows its promotion';
   if (data.kind === 'kept') {
     const commits = describeLostCommits(data.commits);
+    if (isHarmless(data.commits) && data.commits.isGivenUp)
+      return grant('replace-data', 'exists-elsewhere', `its WAL had no commit that ${source} lacks`);
     // Whoever rebuilds a standby does not mean to lose the last copy of a commit.
     return data.commits.isGivenUp || order === 'discard'
       ? grant('replace-data', 'given-up', `an administrator has accepted this loss: ${commits}`)

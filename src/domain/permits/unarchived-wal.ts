@@ -73,3 +73,7 @@ export function mayUnspoolAbandoned(
   const reason = `the cluster has gone on with timeline ${confirmed}, without the promotion to timeline ${timeline}`;
   return grant('unspool-wal', 'never-acknowledged', reason, files);
 }
+
+/** For WAL whose names the cluster uses for another timeline. In the archive, it would take the place of the cluster's. */
+export const mayUnspoolTwin = (files: readonly string[]): UnspoolPermit =>
+  grant('unspool-wal', 'exists-elsewhere', 'the member keeps its data until its commits are given up', files);

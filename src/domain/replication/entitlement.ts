@@ -2,6 +2,7 @@ import type { MoveRequest } from '../cluster/move-request.js';
 import { PgcmError } from '../errors.js';
 import type { Revision } from '../routing/route.js';
 import type { Milliseconds } from '../time.js';
+import type { Adoption } from './known-past.js';
 
 /**
  * The record in etcd that lists the members that may be promoted. These members are called entitled. Each entitled
@@ -30,6 +31,8 @@ export interface Entitlement {
   readonly tails?: readonly DroppedTail[] | undefined;
   /** Equals `timeline` until the standby that `pgcm adopt` has chosen is promoted. The others' commits are given up. */
   readonly adopted?: number | undefined;
+  /** The adoptions that have brought timelines from outside of pgcm into the cluster, oldest first. See known-past.ts. */
+  readonly adoptions?: readonly Adoption[] | undefined;
 }
 
 /** The timeline of a primary, and those of the promotions that failed after it. */

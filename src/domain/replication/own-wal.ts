@@ -1,6 +1,7 @@
 import type { Upstream } from '../server.js';
 import type { DroppedTail } from './entitlement.js';
 import type { TimelineSwitch } from './wal-position.js';
+import type { KnownPast } from './known-past.js';
 import type { KeptCommits } from './lost-wal.js';
 import type { LostCommits } from './recovery.js';
 
@@ -65,11 +66,40 @@ export interface MemberWal {
   /** With one, a start alone can skip commits that the primary lacks. */
   hasRestoreCommand(signal: AbortSignal): Promise<boolean>;
 
-  /** The mark of `pgcm join` for data that the host already had. The record knows nothing about that data's past. */
+  readonly past: PastFiles;
+
+  /** The mark for data from before `pgcm join`, or with a twin timeline. The record knows nothing about that data's past. */
   readonly earlierData: { isMarked(): Promise<boolean>; unmark(): Promise<void> };
 
   readonly kept: {
     read(): Promise<KeptCommits | undefined>;
     write(kept: KeptCommits | undefined): Promise<void>;
   };
+}
+
+export interface PastComparison {
+  /** See `firstTwin`. */
+  readonly twin?: number | undefined;
+  /** The commits that the primary lacks, if they were counted. */
+  readonly missing?: LostCommits | undefined;
+}
+
+/** What this member's files say about the origin of its timelines. See known-past.ts. */
+export interface PastFiles {
+  read(): Promise<KnownPast | undefined>;
+  write(past: KnownPast): Promise<void>;
+  hasStandbySignal(): Promise<boolean>;
+
+  /**
+   * @param since see `unsureSince`
+   * @param mustCount count the commits even if the data has no twin
+   * @throws PgcmError if the primary does not answer
+   */
+  compare(primary: Upstream, since: number, mustCount: boolean, signal: AbortSignal): Promise<PastComparison>;
+
+  /** Whether `source` has other WAL under the number of the data's newest timeline. @throws PgcmError if it does not answer */
+  isTwinOf(source: Upstream, signal: AbortSignal): Promise<boolean>;
+
+  /** Sets the mark `earlierData`, and keeps the WAL from this timeline on out of the archive. */
+  isolate(twin: number): Promise<void>;
 }

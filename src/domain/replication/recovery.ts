@@ -1,4 +1,5 @@
 import type { Lineage } from './ancestry.js';
+import type { Adoption } from './known-past.js';
 
 /** A database host that an administrator has declared lost. */
 export interface LostHost {
@@ -10,6 +11,7 @@ export interface LostHost {
   /** The system identifier and the last timelines of the data with which the cluster went on. */
   readonly system: string;
   readonly kept: Lineage;
+  readonly adoptions?: readonly Adoption[] | undefined;
 }
 
 /** What every host must know after `pgcm recover`. It includes what earlier notices said. */

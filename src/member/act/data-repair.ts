@@ -144,7 +144,7 @@ export class DataRepair {
         ),
       );
       if (!isFilled) return false;
-      await this.#options.observer.commits.forget();
+      await this.#options.observer.commits.forget(shared.trusted);
     } catch (error) {
       signal.throwIfAborted();
       if ((await (await backups()).data.hasDelta()) && this.#attempts.noteDelta(error))
@@ -238,7 +238,7 @@ export class DataRepair {
     )
       return;
     // A clone and its source choose their timelines independently, so pg_rewind could mistake one for another.
-    const mayRewind = allowed.rewind && !hasUnsettledRefresh(shared.coordination);
+    const mayRewind = allowed.rewind && !hasUnsettledRefresh(shared.coordination) && !(await observer.commits.needsCopy(shared.trusted));
     if (isKept || needsCopy || !mayRewind) return this.#copy(permit, primary, stopped, signal);
     try {
       this.#onProgress('preparing the rewind');
@@ -247,7 +247,7 @@ export class DataRepair {
         else this.#onProgress('syncing the files');
       };
       await this.#transfer(signal, (on) => server.rewind(upstreamOf(shared, primary), on, permit, onCopy));
-      await observer.commits.forget();
+      await observer.commits.forget(shared.trusted);
       log.info(
         events.nativeRepaired,
         { primary, why },
@@ -309,7 +309,7 @@ export class DataRepair {
       this.#noRoom = { error, until: monotonic() + ROOM_RETRY };
       throw error;
     }
-    await this.#options.observer.commits.forget();
+    await this.#options.observer.commits.forget(shared.trusted);
     this.#attempts.forget();
     log.info(events.nativeCopy, { primary }, `the copy of the data of ${primary} is complete`);
     chronicle?.note(

@@ -62,17 +62,25 @@ export async function mustStartSealed(parts: Evidencing, view: View, signal: Abo
   const { source, trusted } = parts.shared;
   if (view.keepsCommits === true) return true;
   if (view.primary !== 'works' || source === undefined) {
-    if (trusted?.entitled.has(parts.member) === true || !(await parts.observer.commits.isEarlierData()))
-      return false;
+    const { commits } = parts.observer;
+    const mayMeetTwin = await withHeartbeat(parts.onIteration, commits.mayMeetTwin(trusted, source, signal));
+    if (trusted?.entitled.has(parts.member) === true || !(await commits.isEarlierData())) return mayMeetTwin;
+    if ((await commits.kept()) !== undefined) return true;
     throw new PgcmError(
       'unavailable',
       `${parts.member} had its data before it joined, and starts only after a comparison with a working primary. See: pgcm status`,
     );
   }
   try {
-    return (await examine(parts, source, false, signal)).kind === 'kept';
+    const data = await examine(parts, source, false, signal);
+    if (data.kind === 'unreadable' && parts.observer.commits.isUncompared(trusted))
+      throw new PgcmError(
+        'unavailable',
+        `${parts.member} starts only after a comparison with ${source.name}, but pgcm cannot read its data: ${data.why}. To replace the data, run: pgcm rebuild ${parts.member}`,
+      );
+    return data.kind === 'kept';
   } catch (error) {
-    if (await parts.observer.commits.couldStartSkipCommits(signal)) throw error;
+    if (await parts.observer.commits.couldStartSkipCommits(trusted, signal)) throw error;
     // A primary may be full because its commits wait for this standby. A repair would count again.
     return false;
   }
@@ -91,7 +99,7 @@ async function examine(
     onIteration,
     observer.commits.examine(record, primary, hasDiverged, signal),
   );
-  if (found.kind === 'kept' && !wasKept)
+  if (found.kind === 'kept' && !wasKept && !found.commits.isGivenUp)
     chronicle?.note('repair', `pgcm keeps data: ${describeLostCommits(found.commits)}`);
   return found;
 }

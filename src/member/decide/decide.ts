@@ -74,6 +74,8 @@ export interface View {
   readonly hasNewDonor?: boolean;
   /** This member has commits that the primary lacks, and clients may have been told that they are safe. */
   readonly keepsCommits?: boolean;
+  /** After a promotion by hand, this member's timelines may have the primary's numbers, but other WAL. */
+  readonly isUncompared?: boolean;
   /**
    * This standby is replaying a large backlog of WAL. Its promotion would end no sooner, and its claim would keep out
    * a member that is ready earlier.
@@ -315,6 +317,12 @@ export const decisions = [
     when: { local: ['empty', 'unfinished'] },
     action: 'wait',
     why: 'this member has no usable data, and there is no primary to copy from',
+  },
+  {
+    name: 'uncompared',
+    when: { isUncompared: true, primary: 'works', local: ['starting', 'standby'] },
+    action: 'restart',
+    why: 'a member may have been promoted by hand, so pgcm compares this data with the primary before it follows',
   },
   {
     name: 'differs',

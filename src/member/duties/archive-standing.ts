@@ -2,11 +2,12 @@ import type { ArchiveStanding } from '../../domain/backup/archive.js';
 import type { SharedState } from '../shared.js';
 
 /** Returns undefined until the entitlement record has been read from etcd. */
-export function archiveStanding(shared: SharedState, member: string): ArchiveStanding | undefined {
+export function archiveStanding(shared: SharedState, member: string, isUncompared: boolean): ArchiveStanding | undefined {
   if (shared.record === undefined) return undefined;
   const { timeline, primary, entitled, claim } = shared.trusted ?? {};
   return {
     timeline,
+    isUncompared,
     managedSystem: shared.maintenance ? undefined : shared.seen?.system,
     isPrimary: primary === member,
     isEntitled: entitled?.has(member) === true,

@@ -34,6 +34,8 @@ export class StreamCheck {
    * This only makes a standby follow a new primary at once. SettingsKeeper checks what PostgreSQL really uses.
    */
   follows: Upstream | undefined;
+  /** Set for kept data that may have a timeline with the number of one of the primary's. */
+  mayHaveTwin = false;
   /** When pgcm first saw that this standby was not streaming although the primary was up. */
   #silentSince: Milliseconds | undefined;
   #isComparing = false;
@@ -54,19 +56,20 @@ export class StreamCheck {
   /** Why this standby cannot stream from the primary, according to the last comparison. */
   get difference(): string {
     const result = this.#comparison?.result;
+    if (this.mayHaveTwin) return 'its data has run outside the cluster';
     return result?.kind === 'differs' ? result.why : '';
   }
 
   /** Whether the standby needs a full copy of the primary, because pg_rewind cannot repair it. */
   get needsCopy(): boolean {
     const result = this.#comparison?.result;
-    return result?.kind === 'differs' && result.needsCopy === true;
+    return this.mayHaveTwin || (result?.kind === 'differs' && result.needsCopy === true);
   }
 
   /** Set if this standby is merely behind, and the primary has removed the WAL after this position. */
   get lacksWalAfter(): bigint | undefined {
     const result = this.#comparison?.result;
-    return result?.kind === 'fits' ? undefined : result?.lacksWalAfter;
+    return this.mayHaveTwin || result?.kind === 'fits' ? undefined : result?.lacksWalAfter;
   }
 
   /** Why the last comparison was inconclusive. Undefined if it was conclusive, or if no comparison has run yet. */

@@ -41,7 +41,7 @@ export function dutyParts(common: Common, acting: Acting, observing: Observing):
     name: 'keeping the WAL archive',
     run: (signal) =>
       server.archive.run(
-        () => archiveStanding(shared, member),
+        () => archiveStanding(shared, member, observing.observer.commits.isUncompared(shared.trusted)),
         signal,
         (kind, text) => acting.chronicle?.note(kind, text),
         shared.waitingClients,

@@ -14,7 +14,10 @@ import { findPostmaster } from '../../adapters/postgres/process/processes.js';
 import { unfinishedWork } from '../../adapters/postgres/data/state-files.js';
 import { stop } from '../../adapters/postgres/process/stop.js';
 import { until } from '../../util/time/until.js';
-import { countLostCommits } from './commits.js';
+import { pastOfData } from '../../adapters/postgres/data/known-past-file.js';
+import { unsureSince } from '../../domain/replication/known-past.js';
+import { leftAt } from '../../domain/replication/ancestry.js';
+import { countFromTwin } from './twins.js';
 import { storedLostCommits } from './installed.js';
 import { recoveryFiles } from './places.js';
 import { WalFiles } from './wal-files.js';
@@ -41,7 +44,11 @@ export async function accountFor(
   // These results are not stored, because a disk may only be unmounted.
   if (await isEmpty(options.dataDirectory)) return unknown(`${options.dataDirectory} is empty`);
   try {
-    const counted = await countLostCommits(await WalFiles.open(options, signal), lost, signal);
+    const wal = await WalFiles.open(options, signal);
+    const since = unsureSince(await pastOfData(options, lost.system, wal.timeline), lost.adoptions);
+    // A lost host may no longer log in to the primary, so it cannot compare WAL.
+    const twin = lost.kept.find(({ timeline }) => timeline >= since && leftAt(wal.lineage, timeline) !== undefined)?.timeline;
+    const counted = await countFromTwin(wal, lost, twin, false, signal);
     // The timelines do not show every commit that the member was keeping before the recovery.
     const isKept = isHarmless(counted) && (await keptCommitsFile(options).read())?.isGivenUp === false;
     const found = isKept ? unknown('it was keeping such commits before the recovery') : counted;

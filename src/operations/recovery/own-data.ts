@@ -32,6 +32,8 @@ import { configuredValue } from '../../adapters/postgres/process/start-settings.
 import { mayDiscardLost, type RejoinPermit } from '../../domain/permits/kept-data.js';
 import { storedLostCommits } from './installed.js';
 import { endOfStandby } from '../../adapters/postgres/data/compare.js';
+import { adoptionsOfData } from '../../adapters/postgres/data/known-past-file.js';
+import { adoptions } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
 import { RECORD_HEADER } from '../../adapters/postgres/wal/wal-format.js';
 import { isSound } from '../../adapters/postgres/wal/wal-reader.js';
 
@@ -43,6 +45,8 @@ export const ownData = z.object({
   system: z.string(),
   /** It ends just behind the beginning of the last record. */
   lineage: z.array(z.object({ timeline: z.number(), position })).readonly(),
+  /** Set by `sealData`. */
+  adoptions: adoptions.optional(),
   lastCommit: z.string().optional(),
   /** `write-only`: the member archives, but has no restore_command. */
   archive: z.enum(['none', 'write-only', 'nothing', 'later', 'failed']),
@@ -149,7 +153,9 @@ export async function sealData(
     const postmaster = await findPostmaster(options.dataDirectory);
     if (postmaster !== undefined) sendSignal(postmaster.pid, 'SIGHUP');
   }
-  return describe(...(await endOfWal(options, signal)), signal);
+  const [wal, last] = await endOfWal(options, signal);
+  const data = await describe(wal, last, signal);
+  return { ...data, adoptions: await adoptionsOfData(options, data.system, wal.timeline) };
 }
 
 /** A standby keeps running, because a restart would replay all WAL since its last restartpoint. */
@@ -202,7 +208,7 @@ export async function discardData(
   for (const name of (await ifExists(readdir(status))) ?? []) await removeFile(join(status, name));
   for (const spool of await WalSpool.all(options)) await removeTree(spool.folder);
   await removeTree(files.salvage);
-  const memories = (['highest', 'last-known', 'data', 'kept-commits.json'] as const).map((name) =>
+  const memories = (['highest', 'last-known', 'data', 'kept-commits.json', 'known-past.json'] as const).map((name) =>
     statePath(stateDirectory, name),
   );
   for (const file of [...memories, files.members, files.etcdCopy]) await removeDurably(file);

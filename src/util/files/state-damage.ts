@@ -43,6 +43,7 @@ export const damageMeanings = {
   // A second count could be too low, because pgcm salvage may have removed WAL.
   'lost-commits.json': { assumed: 'The host may have commits that the cluster lacks.' },
   'kept-commits.json': { assumed: 'The member may have commits that the cluster lacks, and keeps its data.' },
+  'known-past.json': { absent: 'If the cluster has ever adopted a promotion by hand, the data is compared with the primary again.' },
   'notify.json': { absent: 'etcd has the URLs too.' },
   'follower/record.json': { error: 'If a newer pgcm has written it, upgrade pgcm. Otherwise run: pgcm leave' },
   // Without this file, the data counts as an incomplete copy, and is overwritten.

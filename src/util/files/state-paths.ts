@@ -44,7 +44,8 @@ export type StateEntry =
   | 'etcd-copy.json' // the keys from which pgcm recover starts a new etcd
   | 'lost-commits.json' // the commits of this returned member that the cluster lacks
   | 'kept-commits.json' // the commits that a primary has lost, and for which this member keeps its data
-  | 'earlier-data' // an empty file: the host had its data before it joined, and nobody has counted its commits yet
+  | 'known-past.json' // the timelines of the data that are known to be the cluster's
+  | 'earlier-data' // an empty file: the data is from before the join and not counted yet, or has a timeline from outside the cluster
   | 'notify.json' // the URLs for notifications, for a start without etcd
   | 'salvage' // the socket and the log of pgcm salvage
   | `restored-${string}` // a file that restore_command has just fetched

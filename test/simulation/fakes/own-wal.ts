@@ -1,7 +1,10 @@
+import type { KnownPast } from '../../../src/domain/replication/known-past.js';
 import type { MemberWal } from '../../../src/domain/replication/own-wal.js';
 import type { Installation } from './postgres-server.js';
 import { askOnce, type Login } from './postgres-sessions.js';
 import { positionOf, type WalRecord } from './postgres.js';
+
+const pasts = new WeakMap<Installation, KnownPast>();
 
 /** Every record of the fake's WAL counts as a commit. */
 export function ownWalOf(own: Installation, login: Login): MemberWal {
@@ -37,6 +40,15 @@ export function ownWalOf(own: Installation, login: Login): MemberWal {
     },
     hasRestoreCommand: () => Promise.resolve(false),
     earlierData: { isMarked: () => Promise.resolve(false), unmark: () => Promise.resolve() },
+    // Nobody is promoted by hand here, so no timeline has a twin.
+    past: {
+      read: () => Promise.resolve(pasts.get(own)),
+      write: (past) => login.world.current.flush(4).then(() => void pasts.set(own, past)),
+      hasStandbySignal: () => Promise.resolve(true),
+      compare: ({ address }, _since, _mustCount, signal) => askOnce({ ...login, address }, () => ({}), signal),
+      isTwinOf: () => Promise.resolve(false),
+      isolate: () => Promise.reject(new Error('a timeline number was used twice')),
+    },
     kept: {
       read: () => Promise.resolve(own.kept),
       write: (kept) => login.world.current.flush(4).then(() => void (own.kept = kept)),

@@ -108,6 +108,7 @@ export class ArchiveKeeper implements ArchiveKeeping {
   async #upkeep(spool: WalSpool, standing: Standing, stuck: Stuck, signal: AbortSignal): Promise<void> {
     const now = standing();
     if (now === undefined || now.isClaiming || now.managedSystem !== spool.systemIdentifier) return;
+    if (now.isUncompared === true) return;
     // The spool may be on the disk that is full.
     await relieveArchiver(this.#options, spool, stuck, signal).finally(() =>
       this.#room.make(spool, now, signal),

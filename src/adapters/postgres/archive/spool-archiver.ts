@@ -43,10 +43,12 @@ export class SpoolArchiver {
    * @throws PgcmError if the attempt has failed
    */
   async archiveNext(standing: ArchiveStanding | undefined, signal: AbortSignal): Promise<boolean> {
+    // Only the record can tell of an adoption, after which these files may have the names of another primary's.
+    if (standing === undefined || standing.isUncompared === true) return false;
     const options = this.#options;
     const spool = await WalSpool.of(options);
     if (spool === undefined) return false;
-    const sorted = await sortSpool(options, spool, standing?.timeline);
+    const sorted = await sortSpool(options, spool, standing.timeline);
     const name = await this.#choose(spool, sorted, signal);
     // During a rewind, the configuration files can be those of the source.
     if (name === undefined || (await unfinishedWork(options)) !== undefined) return false;

@@ -36,7 +36,10 @@ export interface WalStanding {
   /** See `View`. */
   readonly isPromotable: boolean;
   readonly mayLackWal: boolean;
+  readonly isUncompared: boolean;
   readonly kept: KeptCommits | undefined;
+  /** See `OwnCommits.needsCopy`. */
+  readonly needsCopy: boolean;
   readonly advice: string | undefined;
   readonly local: Pick<LocalView, keyof WalFigures | 'donor' | 'keptCommits' | 'isInDoubt'>;
 }
@@ -51,7 +54,7 @@ export class WalWatch {
   constructor(options: WalWatchOptions) {
     this.#options = options;
     this.proof = new WalProof(options);
-    this.commits = new OwnCommits(options.wal);
+    this.commits = new OwnCommits(options.wal, options.member);
     this.contest = new WalContest(options);
   }
 
@@ -64,12 +67,15 @@ export class WalWatch {
     const isConfirmed = sighting.isConfirmed && answer !== undefined;
     await this.proof.see({ run, position: answer?.position, isConfirmed, streams: local.streams });
     const kept = await this.commits.kept();
+    if (record !== undefined && !isUpgrading)
+      this.commits.see(record, sighting.isConfirmed || (local.streams && local.received === record.timeline));
+    const isUncompared = this.commits.isUncompared(record);
 
     const replay = replayOf(run, sighting);
     // If pgcm has not started this PostgreSQL, it is about to restart it.
     const mayBecomeEligible = !isGuarded || (!isBarred && replay?.hasReadAll === false);
     const couldServe = (isEligible || mayBecomeEligible) && !shared.own.maintenance;
-    const mayOffer = missesPrimary && kept === undefined && !(await this.commits.isEarlierData());
+    const mayOffer = missesPrimary && kept === undefined && !isUncompared && !(await this.commits.isEarlierData());
     const entry = { replay, couldServe, mayOffer, missesPrimary };
     const { awaited, donor, ...figures } = this.contest.look(record, entry, signal);
 
@@ -82,7 +88,9 @@ export class WalWatch {
     return {
       isPromotable,
       mayLackWal,
+      isUncompared,
       kept,
+      needsCopy: kept !== undefined && (await this.commits.needsCopy(record)),
       advice: keptCommits ?? (mayLackWal && missesPrimary ? awaited : undefined),
       local: { ...figures, keptCommits, isInDoubt, donor: mayLackWal ? donor : undefined },
     };

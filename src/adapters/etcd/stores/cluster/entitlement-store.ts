@@ -32,6 +32,15 @@ const range = z.object({
   last: timeline('The highest timeline before that of its successor.'),
 });
 
+export const adoptions = z
+  .array(
+    z.object({
+      id: z.string().regex(/^[0-9a-f]{1,32}$/).meta({ description: 'A random ID.' }),
+      since: timeline('The lowest timeline that the adopted data may have reached without pgcm.'),
+    }),
+  )
+  .readonly();
+
 const json = z.object({
   system: decimal('The system identifier of PostgreSQL.'),
   counter: count('A number that increases each time this record is written.'),
@@ -73,6 +82,10 @@ const json = z.object({
   adopted: timeline(
     'Set by `pgcm adopt`: the promotion that ends this timeline does not count as unproven.',
   ).optional(),
+  adoptions: adoptions.optional().meta({
+    description:
+      'The last times that `pgcm adopt` or `pgcm recover` has accepted a promotion by hand. A member that has missed one compares its WAL with the primary before it follows. Omitted if there is none.',
+  }),
 });
 
 /** The first resource agent accepts no further field in this record, so format 1 is stated by omitting `format`. */

@@ -11,6 +11,7 @@ import { readMarker } from '../change-marker.js';
 import { count, date, decimal, flag, id, object, RecordReader, text } from '../json-record.js';
 import { recoveryKeys } from '../keys.js';
 import { StoredRecord } from '../stored-record.js';
+import { adoptions } from './entitlement-store.js';
 
 const name = (description: string): z.ZodString => z.string().regex(MEMBER_NAME).meta({ description });
 
@@ -49,6 +50,7 @@ export const recoveryNotice = new StoredRecord<RecoveryNotice>(
             .array(z.object({ timeline: count('The number of the timeline.'), position }))
             .readonly()
             .meta({ description: 'The last timelines of that data, oldest first.' }),
+          adoptions: adoptions.optional().meta({ description: 'The promotions by hand in the past of that data. Omitted if there is none.' }),
         }),
       )
       .readonly()

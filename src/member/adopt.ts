@@ -3,12 +3,12 @@ import type { TopologyMember } from '../domain/cluster/topology.js';
 import { addressOf, type ClusterManager } from '../domain/cluster/cluster.js';
 import {
   whyOlder,
+  type Adoption,
   type Entitlement,
   type EntitlementReading,
   type EntitlementStore,
   type SeenRecord,
 } from '../domain/replication/entitlement.js';
-import type { Adoption } from '../domain/replication/known-past.js';
 import { withUnprovenPromotion } from '../domain/replication/lost-wal.js';
 import { describeError, hasCode, PgcmError } from '../domain/errors.js';
 import type { TopologyStore } from '../domain/stores.js';

@@ -3,15 +3,22 @@ import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import {
   adoptionsFor,
   firstTwin,
+  isOutsideRecord,
   lastCommonNumber,
+  pastIn,
   unsureSince,
+  withClaim,
   type KnownPast,
 } from '../../src/domain/replication/known-past.js';
-import { timelineInDoubt, unprovenAfter, withUnprovenPromotion } from '../../src/domain/replication/lost-wal.js';
+import {
+  timelineInDoubt,
+  unprovenAfter,
+  withUnprovenPromotion,
+} from '../../src/domain/replication/lost-wal.js';
 import { explore, type Exploration, type Step } from './explorer.js';
 
 /**
- * The model of promotions by hand (docs/developers/model.md). It calls pgcm's own rules for which timeline numbers count,
+ * The model of twin timelines (docs/developers/model.md). It calls pgcm's own rules for which timeline numbers count,
  * and for what the record leaves in doubt. At most one primary runs at a time, and it acknowledges each commit at once.
  */
 export const twinRules = {
@@ -21,6 +28,7 @@ export const twinRules = {
   note: 'a member is compared on each timeline to which pgcm has not led it',
   alone: 'a member that was promoted by hand counts its commits, whatever the record says',
   gone: 'WAL that cannot be compared counts as different',
+  claims: "a member that remembers other claims than the record's is compared, and counts its commits",
   bytes: 'equal WAL clears a member',
 } as const;
 
@@ -36,6 +44,8 @@ interface Member {
 export interface Twins {
   readonly members: readonly Member[];
   readonly record: Entitlement;
+  /** An older copy of the record, which can return once. */
+  readonly backup?: Entitlement | undefined;
   readonly primary: string | undefined;
   readonly byHand: number;
   readonly byPgcm: number;
@@ -49,6 +59,8 @@ export interface TwinBounds {
   readonly commits: number;
   /** How many timeline numbers a promotion by hand skips. */
   readonly skipped?: number;
+  /** Whether etcd can return to its first record. Only then do the counter and the claims matter. */
+  readonly restores?: boolean;
 }
 
 type Has = (rule: TwinRule) => boolean;
@@ -70,32 +82,40 @@ function lineageIn(wal: Wal): Lineage {
   }));
 }
 
-const pastIn = ({ system, timeline, adoptions = [] }: Entitlement): KnownPast => ({ system, timeline, adoptions });
-
 /** What pgcm does with a member that returns to the confirmed primary. */
 function returns({ record }: Twins, member: Member, primary: Member, isGone: boolean, has: Has): Change {
   const { name, wal, past } = member;
   const [own, theirs, timeline] = [lineageIn(wal), lineageIn(primary.wal), timelineOf(wal)];
-  const since = unsureSince(
-    { ...past, ...(!has('note') && { timeline: Infinity }) },
-    has('adoption') ? record.adoptions : past.adoptions,
-  );
+  const told = {
+    adoptions: has('adoption') ? record.adoptions : past.adoptions,
+    claims: has('claims') ? record.claims : [],
+  };
+  const since = unsureSince({ ...past, ...(!has('note') && { timeline: Infinity }) }, told);
   const fork = Math.min(Number(forkOf(own, theirs) ?? 0n), wal.length, primary.wal.length);
   const isEqual = isGone ? !has('gone') : has('bytes') && isPrefix(wal.slice(0, fork), primary.wal);
   const twin = timeline < since ? undefined : firstTwin(own, theirs, since, isEqual);
   const hasDiverged = fork < wal.length;
-  const isAlone = has('alone') && timeline > past.timeline && (past.beyond === 'promoted' || timeline > record.highest);
-  const isCounted = twin !== undefined || isAlone || timelineInDoubt(record, timeline, hasDiverged) !== undefined;
+  const isByHand =
+    has('alone') && timeline > past.timeline && (past.beyond === 'promoted' || timeline > record.highest);
+  const isAlone = isOutsideRecord({ ...past, beyond: isByHand ? 'promoted' : undefined }, told);
+  const isCounted =
+    twin !== undefined || isAlone || timelineInDoubt(record, timeline, hasDiverged) !== undefined;
   const from = twin === undefined ? fork : Number(forkOf(own, ancestorsIn(theirs, twin)) ?? 0n);
   const how = `returns${isGone ? ' after the primary has recycled its WAL' : ''}`;
   const isHarmless = commitsIn(wal).every((one) => primary.wal.includes(one));
   if (isCounted && commitsIn(wal.slice(from)).length > 0) {
     const isNeedless = isHarmless && !isGone && isPrefix(wal, primary.wal);
-    return [isNeedless, `${how}, and keeps its data`, {}, { harm: `${name} is harmless, but needs an administrator` }];
+    return [
+      isNeedless,
+      `${how}, and keeps its data`,
+      {},
+      { harm: `${name} is harmless, but needs an administrator` },
+    ];
   }
   // Neither a stream nor pg_rewind changes what lies before the fork that the numbers show.
   const isMixed = twin === undefined && !isPrefix(wal.slice(0, fork), primary.wal);
-  const isOverwritten = twin === undefined && timeline === timelineOf(primary.wal) && lastCommonNumber(own, theirs) < timeline;
+  const isOverwritten =
+    twin === undefined && timeline === timelineOf(primary.wal) && lastCommonNumber(own, theirs) < timeline;
   const harm = isMixed || isOverwritten ? { harm: `${name} has WAL of two timelines with one number` } : {};
   return [true, `${how}, and follows`, { wal: primary.wal, past: pastIn(record) }, harm];
 }
@@ -104,22 +124,39 @@ function promotions(state: Twins, { name, wal, past }: Member, bounds: TwinBound
   const { record, byHand, byPgcm } = state;
   const next = Math.max(record.highest, timelineOf(wal)) + 1;
   const confirmed: Entitlement = {
-    ...{ ...record, primary: name, timeline: next, highest: next, entitled: new Map([[name, 0n]]) },
-    unproven: unprovenAfter(record, { member: name, timeline: next, isProven: false }),
+    ...(bounds.restores === true
+      ? { ...withClaim(record, name), counter: record.counter + 2, claim: undefined }
+      : record),
+    ...{ primary: name, timeline: next, highest: next, entitled: new Map([[name, 0n]]) },
+    // A promotion by hand begins with a restart of all members.
+    unproven: unprovenAfter(record, { member: name, timeline: next, isProven: bounds.byHand === 0 }),
   };
   return [
+    [name === 'A' && state.backup !== undefined, 'restores etcd', {}, { record: state.backup ?? record, backup: undefined }],
     [byHand < bounds.byHand, 'is promoted by hand', { wal: [...wal, `${timelineOf(wal) + 1 + (bounds.skipped ?? 0)}${name}`], past: { ...past, beyond: 'promoted' } }, { primary: name, byHand: byHand + 1 }],
-    [byPgcm < bounds.byPgcm && record.entitled.has(name), 'is promoted by pgcm', { wal: [...wal, `${next}${name}`], past: pastIn(confirmed) }, { primary: name, byPgcm: byPgcm + 1, record: confirmed }],
+    [byPgcm < bounds.byPgcm && record.entitled.has(name) && (past.counter ?? 0) <= record.counter, 'is promoted by pgcm', { wal: [...wal, `${next}${name}`], past: pastIn(confirmed) }, { primary: name, byPgcm: byPgcm + 1, record: confirmed }],
   ]; // oxfmt-ignore
 }
 
 function adopted({ record, byHand }: Twins, { name, wal, past }: Member, has: Has): Entitlement {
   const timeline = timelineOf(wal);
-  const known = { timeline: has('ancestors') ? past.timeline : timeline - 1, adoptions: has('carry') ? past.adoptions : [] };
+  const known = {
+    timeline: has('ancestors') ? past.timeline : timeline - 1,
+    adoptions: has('carry') ? past.adoptions : [],
+  };
   const adoptions = adoptionsFor(known, timeline, String(byHand));
   const highest = Math.max(record.highest, timeline);
   const fresh = { ...record, primary: name, timeline, highest, entitled: new Map([[name, 0n]]), adoptions };
   return withUnprovenPromotion(fresh, record);
+}
+
+function withEntitled(
+  record: Entitlement,
+  entitled: Entitlement['entitled'],
+  { restores }: TwinBounds,
+): Entitlement {
+  const isCounted = restores === true && entitled.size !== record.entitled.size;
+  return { ...record, entitled, counter: record.counter + (isCounted ? 1 : 0) };
 }
 
 function changes(state: Twins, member: Member, bounds: TwinBounds, has: Has): readonly Change[] {
@@ -130,8 +167,9 @@ function changes(state: Twins, member: Member, bounds: TwinBounds, has: Has): re
   const isConfirmed = record.primary === primary.name && record.timeline === timelineOf(primary.wal);
   if (member === primary) {
     const next = adopted(state, member, has);
+    const alone = withEntitled(record, new Map([[name, 0n]]), bounds);
     return [
-      [written < bounds.commits, 'acknowledges a commit', { wal: [...wal, COMMITS[written] ?? ''] }, { written: written + 1, record: { ...record, entitled: isConfirmed ? new Map([[name, 0n]]) : record.entitled } }],
+      [written < bounds.commits, 'acknowledges a commit', { wal: [...wal, COMMITS[written] ?? ''], ...(isConfirmed && { past: pastIn(alone) }) }, { written: written + 1, record: isConfirmed ? alone : record }],
       [true, 'loses its power', {}, { primary: undefined }],
       [!isConfirmed, 'is adopted', { past: pastIn(next) }, { record: next }],
     ]; // oxfmt-ignore
@@ -143,7 +181,12 @@ function changes(state: Twins, member: Member, bounds: TwinBounds, has: Has): re
   return [
     returns(state, member, primary, false, has),
     returns(state, member, primary, true, has),
-    [isCurrent && past.timeline === record.timeline, 'becomes entitled', {}, { record: { ...record, entitled } }],
+    [
+      isCurrent && past.timeline === record.timeline,
+      'becomes entitled',
+      {},
+      { record: withEntitled(record, entitled, bounds) },
+    ],
   ];
 }
 
@@ -165,12 +208,24 @@ export function exploreTwins(bounds: TwinBounds, without: readonly TwinRule[] = 
         .filter(([when]) => when)
         .map(([, what, own, more]) => ({
           what: `${member.name} ${what}`,
-          next: { ...state, ...more, members: state.members.map((one) => (one === member ? { ...one, ...own } : one)) },
+          next: {
+            ...state,
+            ...more,
+            members: state.members.map((one) => (one === member ? { ...one, ...own } : one)),
+          },
           reliable: false,
         })),
     );
   const key = (state: Twins): string =>
     JSON.stringify(state, (_name, value: unknown) => (value instanceof Map ? [...value.keys()] : value));
-  const initial = [{ members, record, primary: undefined, byHand: 0, byPgcm: 0, written: 0 }];
+  const counts = { byHand: 0, byPgcm: 0, written: 0 };
+  const initial = [
+    {
+      members,
+      record,
+      ...counts,
+      ...(bounds.restores === true ? { primary: 'A', backup: record } : { primary: undefined }),
+    },
+  ];
   return explore({ initial, steps, key }, { broken }, { states: 300_000, depth: Infinity });
 }

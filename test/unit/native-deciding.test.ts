@@ -939,6 +939,21 @@ describe('a member with commits that the primary may have lost', () => {
     );
   });
 
+  it('is restarted for a comparison after an adoption, and follows nobody before it', async () => {
+    const { run, etcd, wal, server } = doubted();
+    etcd({}, { entitled: new Map([['pg01', 0n]]), adoptions: [{ id: 'a', since: 3 }] });
+    [wal.newest, wal.comparison] = [3, new Error('too many clients')];
+    assert.deepEqual(await run({ isUncompared: true, stream: 'elsewhere' }), ['stop fast']);
+    const start = mock.method(server, 'start');
+    await run({ local: 'stopped', primary: 'lost' });
+    await run({ local: 'stopped' });
+    wal.comparison = { twin: 3, missing: commits(0) };
+    await run({ local: 'stopped' });
+    const how = start.mock.calls.map(({ arguments: given }) => [given[0], (given as unknown[])[2]]);
+    assert.deepEqual(how, [[undefined, true], [undefined, true]]); // oxfmt-ignore
+    assert.deepEqual(await run({ stream: 'differs' }), ['stop fast', 'copy pg01']);
+  });
+
   it('does not start with a restore_command while it cannot count the commits, or cannot note them', async () => {
     const { run, wal } = doubted(new Error('too many clients'));
     assert.deepEqual(await run({ local: 'stopped' }), ['prepare', 'start pg01']);

@@ -2,7 +2,6 @@ import type { MoveRequest } from '../cluster/move-request.js';
 import { PgcmError } from '../errors.js';
 import type { Revision } from '../routing/route.js';
 import type { Milliseconds } from '../time.js';
-import type { Adoption } from './known-past.js';
 
 /**
  * The record in etcd that lists the members that may be promoted. These members are called entitled. Each entitled
@@ -33,6 +32,20 @@ export interface Entitlement {
   readonly adopted?: number | undefined;
   /** The adoptions that have brought timelines from outside of pgcm into the cluster, oldest first. See known-past.ts. */
   readonly adoptions?: readonly Adoption[] | undefined;
+  /** The last claims, oldest first. They show a member that etcd has gone on from an older copy. See known-past.ts. */
+  readonly claims?: readonly PastClaim[] | undefined;
+}
+
+/** `pgcm adopt` or `pgcm recover` has accepted data that had reached timelines without pgcm. */
+export interface Adoption {
+  readonly id: string;
+  /** The lowest number that these timelines can have. */
+  readonly since: number;
+}
+
+export interface PastClaim extends Claim {
+  /** The counter of the record that first had this claim. */
+  readonly counter: number;
 }
 
 /** The timeline of a primary, and those of the promotions that failed after it. */

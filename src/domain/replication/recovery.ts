@@ -1,5 +1,5 @@
 import type { Lineage } from './ancestry.js';
-import type { Adoption } from './known-past.js';
+import type { Adoption } from './entitlement.js';
 
 /** A database host that an administrator has declared lost. */
 export interface LostHost {

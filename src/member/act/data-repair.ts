@@ -238,7 +238,10 @@ export class DataRepair {
     )
       return;
     // A clone and its source choose their timelines independently, so pg_rewind could mistake one for another.
-    const mayRewind = allowed.rewind && !hasUnsettledRefresh(shared.coordination) && !(await observer.commits.needsCopy(shared.trusted));
+    const mayRewind =
+      allowed.rewind &&
+      !hasUnsettledRefresh(shared.coordination) &&
+      !(await observer.commits.needsCopy(shared.trusted));
     if (isKept || needsCopy || !mayRewind) return this.#copy(permit, primary, stopped, signal);
     try {
       this.#onProgress('preparing the rewind');

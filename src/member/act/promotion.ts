@@ -9,6 +9,7 @@ import {
   type EntitlementStore,
   type SeenRecord,
 } from '../../domain/replication/entitlement.js';
+import { withClaim } from '../../domain/replication/known-past.js';
 import { tailsAfter, unprovenAfter } from '../../domain/replication/lost-wal.js';
 import type { ReplicationControl, ReplicationSession } from '../../domain/replication/replication.js';
 import { formatPosition } from '../../domain/replication/wal-position.js';
@@ -246,8 +247,8 @@ async function claimWith(
   if (request !== undefined && (request.from !== record.primary || request.timeline !== record.timeline)) {
     throw new PgcmError('conflict', 'the primary has changed since the switchover was requested');
   }
-  const timeline = record.highest + 1;
-  const next = { ...record, counter: record.counter + 1, claim: { member, timeline }, highest: timeline };
+  const next = withClaim(record, member);
+  const timeline = next.highest;
   const outcome = await store.write(next, revision, signal, request);
   if (outcome.kind === 'refused') {
     const why = 'the switchover was cancelled, or another member has written the record';

@@ -74,7 +74,7 @@ export interface View {
   readonly hasNewDonor?: boolean;
   /** This member has commits that the primary lacks, and clients may have been told that they are safe. */
   readonly keepsCommits?: boolean;
-  /** After a promotion by hand, this member's timelines may have the primary's numbers, but other WAL. */
+  /** After a promotion by hand or a restore of etcd, this member's timelines may have the primary's numbers, but other WAL. */
   readonly isUncompared?: boolean;
   /**
    * This standby is replaying a large backlog of WAL. Its promotion would end no sooner, and its claim would keep out
@@ -322,7 +322,7 @@ export const decisions = [
     name: 'uncompared',
     when: { isUncompared: true, primary: 'works', local: ['starting', 'standby'] },
     action: 'restart',
-    why: 'a member may have been promoted by hand, so pgcm compares this data with the primary before it follows',
+    why: 'the history of this data may not be that of the primary, so pgcm compares both before this member follows',
   },
   {
     name: 'differs',

@@ -2,7 +2,11 @@ import type { ArchiveStanding } from '../../domain/backup/archive.js';
 import type { SharedState } from '../shared.js';
 
 /** Returns undefined until the entitlement record has been read from etcd. */
-export function archiveStanding(shared: SharedState, member: string, isUncompared: boolean): ArchiveStanding | undefined {
+export function archiveStanding(
+  shared: SharedState,
+  member: string,
+  isUncompared: boolean,
+): ArchiveStanding | undefined {
   if (shared.record === undefined) return undefined;
   const { timeline, primary, entitled, claim } = shared.trusted ?? {};
   return {

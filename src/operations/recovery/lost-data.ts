@@ -45,9 +45,11 @@ export async function accountFor(
   if (await isEmpty(options.dataDirectory)) return unknown(`${options.dataDirectory} is empty`);
   try {
     const wal = await WalFiles.open(options, signal);
-    const since = unsureSince(await pastOfData(options, lost.system, wal.timeline), lost.adoptions);
+    const since = unsureSince(await pastOfData(options, lost.system, wal.timeline), lost);
     // A lost host may no longer log in to the primary, so it cannot compare WAL.
-    const twin = lost.kept.find(({ timeline }) => timeline >= since && leftAt(wal.lineage, timeline) !== undefined)?.timeline;
+    const twin = lost.kept.find(
+      ({ timeline }) => timeline >= since && leftAt(wal.lineage, timeline) !== undefined,
+    )?.timeline;
     const counted = await countFromTwin(wal, lost, twin, false, signal);
     // The timelines do not show every commit that the member was keeping before the recovery.
     const isKept = isHarmless(counted) && (await keptCommitsFile(options).read())?.isGivenUp === false;

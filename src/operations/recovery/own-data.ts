@@ -208,8 +208,8 @@ export async function discardData(
   for (const name of (await ifExists(readdir(status))) ?? []) await removeFile(join(status, name));
   for (const spool of await WalSpool.all(options)) await removeTree(spool.folder);
   await removeTree(files.salvage);
-  const memories = (['highest', 'last-known', 'data', 'kept-commits.json', 'known-past.json'] as const).map((name) =>
-    statePath(stateDirectory, name),
+  const memories = (['highest', 'last-known', 'data', 'kept-commits.json', 'known-past.json'] as const).map(
+    (name) => statePath(stateDirectory, name),
   );
   for (const file of [...memories, files.members, files.etcdCopy]) await removeDurably(file);
   await replaceDurably(files.hostId, `${randomUUID()}\n`);

@@ -1,6 +1,10 @@
 import { WalSpool } from '../../adapters/postgres/archive/wal-spool.js';
 import { compareLastBytes, endOfFiles } from '../../adapters/postgres/data/compare.js';
-import { hasStandbySignal, readKnownPast, writeKnownPast } from '../../adapters/postgres/data/known-past-file.js';
+import {
+  hasStandbySignal,
+  readKnownPast,
+  writeKnownPast,
+} from '../../adapters/postgres/data/known-past-file.js';
 import { replaceDurably } from '../../adapters/postgres/files.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { readPrimaryWal, type PrimaryWal } from '../../adapters/postgres/wal/primary-wal.js';
@@ -78,7 +82,7 @@ export async function countFromTwin(
   const kept: Lineage = twin === undefined ? lost.kept : ancestorsIn(lost.kept, twin);
   const found = await countLostCommits(wal, { ...lost, kept }, signal);
   if (twin === undefined || isProven || isHarmless(found)) return found;
-  const doubt = `after a promotion by hand, two timelines can have the number ${twin}, and nothing proves that its own is the cluster's`;
+  const doubt = `two promotions may have used timeline ${twin}, and its WAL does not prove that it has followed the cluster's`;
   return { name: lost.name, count: 0, first: undefined, last: undefined, doubt };
 }
 

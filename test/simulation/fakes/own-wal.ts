@@ -45,7 +45,8 @@ export function ownWalOf(own: Installation, login: Login): MemberWal {
       read: () => Promise.resolve(pasts.get(own)),
       write: (past) => login.world.current.flush(4).then(() => void pasts.set(own, past)),
       hasStandbySignal: () => Promise.resolve(true),
-      compare: ({ address }, _since, _mustCount, signal) => askOnce({ ...login, address }, () => ({}), signal),
+      compare: ({ address }, _since, _mustCount, signal) =>
+        askOnce({ ...login, address }, () => ({}), signal),
       isTwinOf: () => Promise.resolve(false),
       isolate: () => Promise.reject(new Error('a timeline number was used twice')),
     },

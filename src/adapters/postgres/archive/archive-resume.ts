@@ -52,7 +52,11 @@ export class PauseEnder {
 
   /** A member that may be promoted has all the WAL that it needs for this, and an archive could only delay it. */
   #needsArchive(pid: number, standing: ArchiveStanding | undefined): boolean {
-    if (standing === undefined || standing.isUncompared === true || (standing.isEntitled && !standing.hasOtherPrimary)) {
+    if (
+      standing === undefined ||
+      standing.isUncompared === true ||
+      (standing.isEntitled && !standing.hasOtherPrimary)
+    ) {
       this.#waiting = undefined;
       return false;
     }

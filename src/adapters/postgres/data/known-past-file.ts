@@ -1,7 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { adoptionsFor, type Adoption, type KnownPast } from '../../../domain/replication/known-past.js';
+import type { Adoption } from '../../../domain/replication/entitlement.js';
+import { adoptionsFor, type KnownPast } from '../../../domain/replication/known-past.js';
 import { statePath } from '../../../util/files/state-paths.js';
 import { asJson, readState } from '../../../util/files/state-reader.js';
 import { exists } from '../disk/layout.js';
@@ -13,7 +14,10 @@ type Place = Pick<ServerOptions, 'stateDirectory' | 'dataDirectory'>;
 const knownPast = z.object({
   system: z.string(),
   timeline: z.int(),
+  target: z.int().optional(),
   adoptions: z.array(z.object({ id: z.string(), since: z.int() })).readonly(),
+  counter: z.int().optional(),
+  claim: z.object({ member: z.string(), timeline: z.int(), counter: z.int() }).optional(),
   beyond: z.enum(['reached', 'promoted']).optional(),
 });
 
@@ -39,6 +43,10 @@ export async function pastOfData(place: Place, system: string, timeline: number)
 }
 
 /** The record's `adoptions` if the cluster goes on with this data. */
-export async function adoptionsOfData(place: Place, system: string, timeline: number): Promise<readonly Adoption[]> {
+export async function adoptionsOfData(
+  place: Place,
+  system: string,
+  timeline: number,
+): Promise<readonly Adoption[]> {
   return adoptionsFor(await pastOfData(place, system, timeline), timeline, randomBytes(4).toString('hex'));
 }

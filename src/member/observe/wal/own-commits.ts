@@ -1,12 +1,12 @@
 import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import type { DataEvidence } from '../../../domain/permits/member-data.js';
 import type { Entitlement } from '../../../domain/replication/entitlement.js';
-import { unsureSince } from '../../../domain/replication/known-past.js';
+import { isOutsideRecord, unsureSince } from '../../../domain/replication/known-past.js';
 import { tailOn, timelineInDoubt, type KeptCommits } from '../../../domain/replication/lost-wal.js';
 import type { MemberWal } from '../../../domain/replication/own-wal.js';
 import { isHarmless, type LostCommits } from '../../../domain/replication/recovery.js';
 import type { Upstream } from '../../../domain/server.js';
-import { OwnPast } from './own-past.js';
+import { OwnPast, type Following } from './own-past.js';
 
 /** The primary has refused or missed a comparison. That says nothing against this member. */
 export class NotCompared extends PgcmError {}
@@ -49,8 +49,8 @@ export class OwnCommits {
   }
 
   /** See `OwnPast.see`. */
-  see(record: Entitlement, isOnTimeline: boolean): void {
-    if (!this.#isKept) this.#past.see(record, this.#member, isOnTimeline);
+  see(record: Entitlement, following: Following): void {
+    if (!this.#isKept) this.#past.see(record, this.#member, following);
   }
 
   /**
@@ -129,11 +129,11 @@ export class OwnCommits {
   ): Promise<LostCommits | undefined> {
     await this.#past.seeStopped(record, this.#member, timeline);
     const known = this.#past.of(record);
-    const since = unsureSince(known, record.adoptions);
+    const [since, mustCount] = [unsureSince(known, record), isOutsideRecord(known, record)];
     const { twin, missing } =
-      timeline < since
+      timeline < since && !mustCount
         ? {}
-        : await this.#wal.past.compare(primary, since, known?.beyond === 'promoted', signal).catch(blamePrimary);
+        : await this.#wal.past.compare(primary, since, mustCount, signal).catch(blamePrimary);
     if (twin !== undefined) {
       this.#mayBeEarlierData = true;
       await this.#wal.past.isolate(twin);

@@ -1,12 +1,24 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Entitlement } from '../../../domain/replication/entitlement.js';
-import { adoptedApart, type KnownPast } from '../../../domain/replication/known-past.js';
+import {
+  adoptedApart,
+  pastIn,
+  strangeClaim,
+  type KnownPast,
+} from '../../../domain/replication/known-past.js';
 import type { PastFiles } from '../../../domain/replication/own-wal.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 
-/** A new timeline is stored after this long, so that the fsync does not compete with the promotion. */
+/** A change is stored after this long, so that the fsync does not compete with a promotion. */
 const SETTLE_TIME: Milliseconds = 1_000;
+
+export interface Following {
+  /** The member is the record's primary, or streams the record's timeline. */
+  readonly isOnTimeline: boolean;
+  /** PostgreSQL runs as a standby that pgcm has started. */
+  readonly isGuided: boolean;
+}
 
 /** Tracks whether the timeline numbers in this member's data are known to mean the cluster's timelines. See known-past.ts. */
 export class OwnPast {
@@ -35,7 +47,10 @@ export class OwnPast {
   needsComparison(record: Entitlement | undefined): boolean {
     const known = this.of(record);
     if (!this.#isRead || known?.beyond !== undefined) return true;
-    return record !== undefined && adoptedApart(known?.adoptions, record.adoptions) < Infinity;
+    if (record === undefined) return false;
+    return (
+      adoptedApart(known?.adoptions, record.adoptions) < Infinity || strangeClaim(known, record) !== undefined
+    );
   }
 
   /**
@@ -47,17 +62,28 @@ export class OwnPast {
     if (known === undefined || timeline <= known.timeline || known.beyond === 'promoted') return;
     if (record?.timeline === timeline && record.entitled.has(member)) return;
     const isByHand = timeline > (record?.highest ?? Infinity) || !(await this.#files.hasStandbySignal());
-    await this.#store({ ...known, beyond: isByHand ? 'promoted' : 'reached' });
+    if (!isByHand && timeline <= (known.target ?? 0)) this.#storeLater({ ...known, timeline });
+    else await this.#store({ ...known, beyond: isByHand ? 'promoted' : 'reached' });
   }
 
-  /** @param isOnTimeline whether the member is the record's primary, or streams the record's timeline */
-  see(record: Entitlement, member: string, isOnTimeline: boolean): void {
-    const [known, isEntitled] = [this.of(record), record.entitled.has(member)];
+  see(record: Entitlement, member: string, { isOnTimeline, isGuided }: Following): void {
+    const known = this.of(record);
+    const isEntitled = record.entitled.has(member) && strangeClaim(known, record) === undefined;
     let next = this.#known;
-    if (isOnTimeline && (isEntitled || !this.needsComparison(record))) next = pastIn(record);
+    if (isOnTimeline && (record.primary === member || isEntitled || !this.needsComparison(record)))
+      next = pastIn(record);
     else if (isEntitled) next = { ...known, ...pastIn(record, known?.timeline) };
-    if (!isDeepStrictEqual(next, this.#known)) [this.#known, this.#dueAt] = [next, monotonic() + SETTLE_TIME];
-    if (next !== undefined && monotonic() >= this.#dueAt) this.#storeLater(next);
+    if (
+      isGuided &&
+      next?.system === record.system &&
+      next.timeline < record.timeline &&
+      !this.needsComparison(record)
+    )
+      next = { ...next, target: record.timeline };
+    if (!isDeepStrictEqual(next, this.#known))
+      [this.#known, this.#dueAt] = [next, Math.min(this.#dueAt, monotonic() + SETTLE_TIME)];
+    if (next !== undefined && record.claim === undefined && monotonic() >= this.#dueAt)
+      this.#storeLater(next);
   }
 
   /** Call this when the data has no twin of the record's timelines. @param timeline the last that is known to be the cluster's */
@@ -76,8 +102,4 @@ export class OwnPast {
     this.#writing = this.#writing.catch(() => undefined).then(() => this.#files.write(past));
     return this.#writing;
   }
-}
-
-function pastIn(record: Entitlement, timeline = record.timeline): KnownPast {
-  return { system: record.system, timeline, adoptions: record.adoptions ?? [] };
 }

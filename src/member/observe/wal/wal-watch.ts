@@ -68,14 +68,18 @@ export class WalWatch {
     await this.proof.see({ run, position: answer?.position, isConfirmed, streams: local.streams });
     const kept = await this.commits.kept();
     if (record !== undefined && !isUpgrading)
-      this.commits.see(record, sighting.isConfirmed || (local.streams && local.received === record.timeline));
+      this.commits.see(record, {
+        isOnTimeline: sighting.isConfirmed || (local.streams && local.received === record.timeline),
+        isGuided: isGuarded && (local.state === 'standby' || local.state === 'starting'),
+      });
     const isUncompared = this.commits.isUncompared(record);
 
     const replay = replayOf(run, sighting);
     // If pgcm has not started this PostgreSQL, it is about to restart it.
     const mayBecomeEligible = !isGuarded || (!isBarred && replay?.hasReadAll === false);
     const couldServe = (isEligible || mayBecomeEligible) && !shared.own.maintenance;
-    const mayOffer = missesPrimary && kept === undefined && !isUncompared && !(await this.commits.isEarlierData());
+    const mayOffer =
+      missesPrimary && kept === undefined && !isUncompared && !(await this.commits.isEarlierData());
     const entry = { replay, couldServe, mayOffer, missesPrimary };
     const { awaited, donor, ...figures } = this.contest.look(record, entry, signal);
 

@@ -35,11 +35,20 @@ const range = z.object({
 export const adoptions = z
   .array(
     z.object({
-      id: z.string().regex(/^[0-9a-f]{1,32}$/).meta({ description: 'A random ID.' }),
+      id: z
+        .string()
+        .regex(/^[0-9a-f]{1,32}$/)
+        .meta({ description: 'A random ID.' }),
       since: timeline('The lowest timeline that the adopted data may have reached without pgcm.'),
     }),
   )
   .readonly();
+
+const pastClaim = z.object({
+  member: z.string().regex(MEMBER_NAME).meta({ description: 'The member that was to be promoted.' }),
+  timeline: timeline('The timeline that it has reserved.'),
+  counter: count('The value of `counter` with which it has done so.'),
+});
 
 const json = z.object({
   system: decimal('The system identifier of PostgreSQL.'),
@@ -85,6 +94,10 @@ const json = z.object({
   adoptions: adoptions.optional().meta({
     description:
       'The last times that `pgcm adopt` or `pgcm recover` has accepted a promotion by hand. A member that has missed one compares its WAL with the primary before it follows. Omitted if there is none.',
+  }),
+  claims: z.array(pastClaim).readonly().optional().meta({
+    description:
+      'The last claims, oldest first. A member that remembers others knows that etcd has gone on from an older copy, and counts its commits before a rewind. Omitted if there is none.',
   }),
 });
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
+import { readKnownPast } from '../../src/adapters/postgres/data/known-past-file.js';
 import { historyName } from '../../src/adapters/postgres/wal/timeline-history.js';
 import { eventually } from '../support/eventually.js';
 import { NativeCluster } from './native-cluster.js';
@@ -13,7 +14,7 @@ becomeServerUser();
 
 const patiently = { limit: 90_000, every: 100 };
 
-describe('two promotions with the same timeline and the same fork', () => {
+describe("a member whose timeline is not the cluster's, although the record may seem to say so", () => {
   let cluster: NativeCluster;
   let archive: WalArchive;
   let [old, sync, other] = [] as unknown as [NativeMember, NativeMember, NativeMember];
@@ -23,7 +24,10 @@ describe('two promotions with the same timeline and the same fork', () => {
     cluster = await NativeCluster.prepare();
     old = cluster.add();
     assert.equal((await old.pgcm('create')).status, 0);
-    appendFileSync(join(old.data, 'postgresql.conf'), `${archive.settings({ restores: false })}\nwal_keep_size = 0\n`);
+    appendFileSync(
+      join(old.data, 'postgresql.conf'),
+      `${archive.settings({ restores: false })}\nwal_keep_size = 0\n`,
+    );
     for (const member of [old, cluster.add(), cluster.add()]) member.start();
     await cluster.isComplete();
     await old.ask('CREATE TABLE t (n int)');
@@ -38,10 +42,10 @@ describe('two promotions with the same timeline and the same fork', () => {
     await archive.remove();
   });
 
-  async function hasNoted({ state }: NativeMember): Promise<void> {
-    const [file, record] = [join(state, 'known-past.json'), await cluster.record()];
-    const noted = (): unknown => (JSON.parse(readFileSync(file, 'utf8')) as { timeline: number }).timeline;
-    await eventually(() => existsSync(file) && noted() === record?.timeline, patiently);
+  async function hasNoted({ state, data }: NativeMember): Promise<void> {
+    const noted = async (): Promise<unknown> =>
+      (await readKnownPast({ stateDirectory: state, dataDirectory: data }))?.counter;
+    await eventually(async () => (await noted()) === (await cluster.record())?.counter, patiently);
   }
 
   /** A clean shutdown leaves both standbys with the same WAL. */
@@ -61,18 +65,29 @@ describe('two promotions with the same timeline and the same fork', () => {
   }
 
   async function requireTwins(one: NativeMember, primary: NativeMember): Promise<void> {
-    const timeline = Number.parseInt(String(await primary.ask('SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)')), 16);
-    const [own, theirs] = [one, primary].map(({ data }) => readFileSync(join(data, 'pg_wal', historyName(timeline)), 'utf8'));
+    const timeline = Number.parseInt(
+      String(await primary.ask('SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)')),
+      16,
+    );
+    const [own, theirs] = [one, primary].map(({ data }) =>
+      readFileSync(join(data, 'pg_wal', historyName(timeline)), 'utf8'),
+    );
     assert.equal(own, theirs);
   }
 
   async function adopt(member: NativeMember): Promise<void> {
-    await eventually(async () => (await member.pgcm('adopt', member.name)).status === 0, { ...patiently, every: 1_000 });
+    await eventually(async () => (await member.pgcm('adopt', member.name)).status === 0, {
+      ...patiently,
+      every: 1_000,
+    });
     member.start();
   }
 
   const hasRows = (member: NativeMember, table: string, rows: number): Promise<unknown> =>
-    eventually(async () => (await member.ask(`SELECT count(*)::int FROM ${table}`).catch(() => -1)) === rows, patiently);
+    eventually(
+      async () => (await member.ask(`SELECT count(*)::int FROM ${table}`).catch(() => -1)) === rows,
+      patiently,
+    );
 
   async function keepsOrders(member: NativeMember, primary: NativeMember, loss: RegExp): Promise<void> {
     await member.logs(loss);
@@ -90,7 +105,7 @@ describe('two promotions with the same timeline and the same fork', () => {
   const goOn = (member: NativeMember): Promise<unknown> =>
     member.ask('CREATE TABLE later AS SELECT generate_series(1, 20000)');
 
-  it('both by hand: the first keeps its commits after a switchover, and its WAL stays out of the archive', async () => {
+  it('two promotions by hand: the first keeps its commits after a switchover, and its WAL stays out of the archive', async () => {
     await loseOldPrimary();
     await promoteByHand(sync);
     await takeOrders(sync);
@@ -122,7 +137,7 @@ describe('two promotions with the same timeline and the same fork', () => {
     assert.ok(!archive.names().includes(foreign) || !readFileSync(join(archive.files, foreign)).equals(own));
   });
 
-  it('the first by pgcm: that primary and its standby keep their commits, also if the WAL to compare is gone', async () => {
+  it('one by pgcm, then one by hand: the first primary and its standby keep their commits, also if the WAL to compare is gone', async () => {
     await loseOldPrimary();
     for (const member of [sync, old]) {
       member.start();
@@ -148,10 +163,14 @@ describe('two promotions with the same timeline and the same fork', () => {
       return !existsSync(join(other.data, 'pg_wal', compared));
     }, patiently);
     old.start();
-    await keepsOrders(old, other, new RegExp(`${old.name} may have commits that the cluster lacks: after a promotion by hand`));
+    await keepsOrders(
+      old,
+      other,
+      new RegExp(`${old.name} may have commits that the cluster lacks: two promotions may have used`),
+    );
   });
 
-  it('the second by pgcm, without an adoption: the first keeps its commits', async () => {
+  it('one by hand that nobody adopts, then one by pgcm: the first keeps its commits', async () => {
     await loseOldPrimary();
     await promoteByHand(other);
     await takeOrders(other);
@@ -162,6 +181,24 @@ describe('two promotions with the same timeline and the same fork', () => {
     await goOn(sync);
     other.start();
     await keepsOrders(other, sync, new RegExp(`${other.name} has 1 commit that the cluster lacks`));
+  });
+
+  it('an older copy of etcd promotes a stale standby: the primary keeps its commits', async () => {
+    const backup = await cluster.etcd.save();
+    const thaw = await sync.freeze();
+    await eventually(async () => (await cluster.record())?.entitled.has(sync.name) === false, patiently);
+    await takeOrders(old);
+    await hasNoted(old);
+    const { counter } = (await cluster.record()) ?? assert.fail();
+    await Promise.all([old.crash(), other.crash()]);
+    await sync.stop('SIGKILL');
+    await cluster.etcd.restore(backup);
+    thaw();
+    sync.start();
+    assert.equal(await cluster.primary(), sync);
+    assert.ok(((await cluster.record())?.counter ?? 0) >= counter);
+    old.start();
+    await keepsOrders(old, sync, new RegExp(`${old.name} has 1 commit that the cluster lacks`));
   });
 
   it('without a commit of the first, all members rejoin by themselves', async () => {

@@ -314,6 +314,13 @@ describe('a file in the spool', () => {
     return (await host.spool.names()).includes(name);
   }
 
+  it("stays out of the archive until the record is read, and the member's timelines are known to be the cluster's", async () => {
+    const host = new Host().write(`wal-spool/0/${nameOf(1)}`, 'ours');
+    for (const now of [undefined, standing({ isUncompared: true })])
+      assert.equal(await new SpoolArchiver(host.options).archiveNext(now, signal), false);
+    assert.deepEqual(await host.spool.names(), [nameOf(1)]);
+  });
+
   it('goes once the archive has it', async () => {
     const host = new Host();
     assert.deepEqual(

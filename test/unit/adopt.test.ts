@@ -107,6 +107,21 @@ describe('pgcm adopt', () => {
     assert.deepEqual(store.record.formerSystems, ['1']);
   });
 
+  it("takes the adoptions of the node's data, and drops the claims that its data may not descend from", async () => {
+    const adoptions = [{ id: 'b', since: 5 }];
+    store.put({
+      ...healthy,
+      counter: 41,
+      adoptions: [{ id: 'a', since: 2 }],
+      claims: [{ member: 'pg02', timeline: 5, counter: 40 }],
+    });
+    await adopt(
+      { ...options, ownData: async () => ({ ...(await options.ownData(never)), adoptions }) },
+      never,
+    );
+    assert.deepEqual([store.record.adoptions, store.record.claims], [adoptions, undefined]);
+  });
+
   it('refuses if the record in etcd is still valid', async () => {
     store.put(healthy);
     await refuses({}, /nothing was lost.*pg02 was the last primary/);

@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
+import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
+import { keys } from '../../src/adapters/etcd/stores/keys.js';
+import type { ListedMember } from '../../src/domain/cluster/coordination.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { mayReplaceData } from '../../src/domain/permits/member-data.js';
 import { lineageOf } from '../../src/domain/replication/ancestry.js';
@@ -19,6 +22,8 @@ import {
   withClaim,
 } from '../../src/domain/replication/known-past.js';
 import type { Upstream } from '../../src/domain/server.js';
+import { planFor, readKeys } from '../../src/operations/recovery/plan.js';
+import type { Sighting } from '../../src/operations/recovery/verdict.js';
 import { commits, FakeOwnWal, walParts } from '../fakes/own-wal.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -54,6 +59,25 @@ describe('adoptions', () => {
     const past = { timeline: 3, adoptions: [{ id: 'a', since: 2 }] };
     assert.deepEqual(adoptionsFor(past, 3, 'b'), past.adoptions);
     assert.deepEqual(adoptionsFor(past, 34, 'b'), [...past.adoptions, { id: 'b', since: 4 }]);
+  });
+
+  it('a recovery tells the members and the lost hosts of them', () => {
+    const listed = (name: string) =>
+      ({
+        name,
+        host: `${name.slice(2)}000000-0000-4000-8000-000000000000`,
+        api: `${name}:8080`,
+        address: '127.0.0.1',
+      }) as ListedMember;
+    const { adoptions } = adopted;
+    const { puts } = planFor({
+      ...{ self: listed('pg01'), lost: [{ name: 'pg02', member: listed('pg02') } as Sighting], seen: [] },
+      ...{ replaced: undefined, authorityKey: undefined, now: new Date() },
+      all: [[keys.entitlement, entitlement.stored(record)]],
+      data: { system: '7', lineage: lineageOf([], 3, 9n), adoptions },
+    });
+    const planned = readKeys(puts, 'pg01');
+    assert.deepEqual([planned.record.adoptions, planned.notice?.lost[0]?.adoptions], [adoptions, adoptions]);
   });
 
   it('a member that has missed many still doubts the timeline of the first', () => {

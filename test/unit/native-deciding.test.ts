@@ -951,7 +951,7 @@ describe('a member with commits that the primary may have lost', () => {
     await run({ local: 'stopped' });
     const how = start.mock.calls.map(({ arguments: given }) => [given[0], (given as unknown[])[2]]);
     assert.deepEqual(how, [[undefined, true], [undefined, true]]); // oxfmt-ignore
-    assert.deepEqual(await run({ stream: 'differs' }), ['stop fast', 'copy pg01']);
+    assert.deepEqual(await run({ stream: 'differs' }), ['leave', 'stop fast', 'copy pg01']);
   });
 
   it('does not start with a restore_command while it cannot count the commits, or cannot note them', async () => {

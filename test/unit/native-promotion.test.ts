@@ -200,7 +200,8 @@ describe('the promotion of a member', () => {
     options = { ...options, onPromoted: (timeline) => did.push(`announce ${timeline}`) };
     assert.deepEqual(await promote(), { timeline: 5, claim_ms: 20, promote_ms: 300, confirm_ms: 10 });
     assert.deepEqual(did, ['lock', 'claim 5', 'promote 5', 'announce 5', 'confirm', 'names ']);
-    const claimed = { ...record, counter: 6, highest: 5, claim: { member: 'pg02', timeline: 5 } };
+    const claim = { member: 'pg02', timeline: 5 };
+    const claimed = { ...record, counter: 6, highest: 5, claim, claims: [{ ...claim, counter: 6 }] };
     assert.deepEqual(told, [{ kind: 'record', record: claimed, revision: 102n }, store.reading]);
     assert.equal(store.record.counter, 7);
   });

@@ -50,11 +50,9 @@ export const recoveryNotice = new StoredRecord<RecoveryNotice>(
             .array(z.object({ timeline: count('The number of the timeline.'), position }))
             .readonly()
             .meta({ description: 'The last timelines of that data, oldest first.' }),
-          adoptions: adoptions
-            .optional()
-            .meta({
-              description: 'The promotions by hand in the past of that data. Omitted if there is none.',
-            }),
+          adoptions: adoptions.optional().meta({
+            description: 'The promotions by hand in the past of that data. Omitted if there is none.',
+          }),
         }),
       )
       .readonly()

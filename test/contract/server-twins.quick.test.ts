@@ -64,6 +64,7 @@ describe('two timelines with the same number and the same fork', () => {
     await next.catchesUpWith(old);
     await old.end('SIGINT');
     await next.promote();
+    await next.ask(`SELECT pg_create_physical_replication_slot('pg01', true)`);
     await startAsStandbyOf(next, old);
     await next.ask('INSERT INTO t VALUES (0)');
     await old.catchesUpWith(next);
@@ -79,6 +80,7 @@ describe('two timelines with the same number and the same fork', () => {
     const { control, lineage: kept } = await WalFiles.open(second.options, never);
     const system = control.systemIdentifier;
     const lost = { name: options.member, host: '', api: '', system, kept };
+    await writeKnownPast(second.options, { system, timeline: timeline - 1, adoptions: [] });
     const adoptions = await adoptionsOfData(second.options, system, timeline);
     mkdirSync(options.stateDirectory, { recursive: true });
     for (const [known, told, expected] of [

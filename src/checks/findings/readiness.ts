@@ -45,7 +45,7 @@ export function missingCommitFindings(facts: Facts): readonly Finding[] {
   const absent = members.filter(({ name }) => reportOf(facts, name) === undefined);
   return [...reports, ...absent].flatMap(({ name, keptCommits }) => {
     if (keptCommits === undefined) return [];
-    const text = `${keptCommits}. They may have been acknowledged, either before ${name} joined, or before a member that had lost WAL took over`;
+    const text = `${keptCommits}. They may have been acknowledged before ${name} joined, or before a member that lacked them took over`;
     const start = reportOf(facts, name) === undefined ? `start ${name}, and do not remove it. ` : '';
     return [finding('missing-commits', name, text, start + adviceForKept(name))];
   });

@@ -3,6 +3,7 @@ import type { TopologyMember } from '../domain/cluster/topology.js';
 import { addressOf, type ClusterManager } from '../domain/cluster/cluster.js';
 import {
   whyOlder,
+  type Adoption,
   type Entitlement,
   type EntitlementReading,
   type EntitlementStore,
@@ -24,6 +25,8 @@ export interface AdoptedData {
   readonly needsPromotion?: true;
   /** PostgreSQL runs as a primary without standby.signal, which pgcm puts back after each of its own promotions. */
   readonly isPromotedByHand?: true;
+  /** The record's `adoptions` if the cluster goes on with this data. */
+  readonly adoptions?: readonly Adoption[];
 }
 
 export interface AdoptOptions {
@@ -240,6 +243,7 @@ function newRecord(
     entitled: new Map([[node, own.position]]),
     highest: Math.max(own.timeline, seen?.timeline ?? 0, old?.highest ?? 0, published) + TIMELINES_AHEAD,
     ...(old?.formerSystems && { formerSystems: old.formerSystems }),
+    ...(own.adoptions?.length && { adoptions: own.adoptions }),
     ...(own.needsPromotion === true && { adopted: own.timeline }),
   };
 }

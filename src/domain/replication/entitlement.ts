@@ -30,6 +30,22 @@ export interface Entitlement {
   readonly tails?: readonly DroppedTail[] | undefined;
   /** Equals `timeline` until the standby that `pgcm adopt` has chosen is promoted. The others' commits are given up. */
   readonly adopted?: number | undefined;
+  /** The adoptions that have brought timelines from outside of pgcm into the cluster, oldest first. See known-past.ts. */
+  readonly adoptions?: readonly Adoption[] | undefined;
+  /** The last claims, oldest first. They show a member that etcd has gone on from an older copy. See known-past.ts. */
+  readonly claims?: readonly PastClaim[] | undefined;
+}
+
+/** `pgcm adopt` or `pgcm recover` has accepted data that had reached timelines without pgcm. */
+export interface Adoption {
+  readonly id: string;
+  /** The lowest number that these timelines can have. */
+  readonly since: number;
+}
+
+export interface PastClaim extends Claim {
+  /** The counter of the record that first had this claim. */
+  readonly counter: number;
 }
 
 /** The timeline of a primary, and those of the promotions that failed after it. */

@@ -152,7 +152,8 @@
     present: '{{ pgcm_spec.stdout | from_json }}'
     own: [sync-mode, sync-standbys, silence-timeout]
     # pgcm config edit removes what its file lacks, such as the sizes that pgcm init has chosen. So the file begins as
-    # the present state. A string, a number or a boolean in JSON is also valid TOML.
+    # the present state, and names its revision: pgcm refuses it if somebody else changes anything in between.
+    # A string, a number or a boolean in JSON is also valid TOML.
     manifest: |
       {% set values = dict(present.settings) %}
       {% set _ = values.update({
@@ -175,6 +176,8 @@
       settings.{{ name | to_json }} = {{ value | to_json(ensure_ascii=false) }}
       {% endfor %}
       {% endfor %}
+      [made-from]
+      revision = {{ present.revision }}
   tasks:
     - name: Apply pgcm_settings and pgcm_hba
       # In check mode, there may be no cluster yet.

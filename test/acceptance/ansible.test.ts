@@ -123,7 +123,7 @@ describe('a cluster from the playbook and the apt repository', () => {
     const lost = earlier.split('\n').filter((line) => !applied.split('\n').includes(line));
     assert.deepEqual(
       lost.map((line) => /^(?:# )?([\w-]+)/.exec(line)?.[1]),
-      ['Revision', 'silence-timeout', 'hba', 'work_mem'],
+      ['Revision', 'silence-timeout', 'hba', 'work_mem', 'revision', 'checksum'],
     );
     assert.match(applied, /^silence-timeout = "10s"$[^]*"hostssl shop .*\n.*reject"[^]*%u@%d "$/m);
     assert.deepEqual(unchangedIn(await play()), names.toSorted());

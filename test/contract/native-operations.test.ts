@@ -120,6 +120,12 @@ describe('operations on a native cluster', () => {
     writeFileSync(file, (await primary.pgcm('config', 'list')).stdout.replace('8MB', '7MB'));
     await pgcm(0, 'config', 'edit', file);
     assert.deepEqual(await everywhere('work_mem'), ['7MB', '7MB', '7MB']);
+    await pgcm(0, 'config', 'set', 'work_mem=6MB');
+    assert.match(await pgcm(3, 'config', 'edit', file), /can undo changes/);
+    assert.match(await pgcm(0, 'config', 'edit', file, '--dry-run'), /6MB -> 7MB/);
+    assert.deepEqual(await everywhere('work_mem'), ['6MB', '6MB', '6MB']);
+    await pgcm(0, 'config', 'edit', file, '--yes');
+    assert.deepEqual(await everywhere('work_mem'), ['7MB', '7MB', '7MB']);
     await third.ask(`ALTER SYSTEM SET work_mem = '5MB'`);
     await pgcm(0, 'reload');
     await soon(async () => String((await cluster.report(third))?.overridden) === 'work_mem');
@@ -224,7 +230,8 @@ describe('operations on a native cluster', () => {
     await soon(async () => (await cluster.report(sync))?.readers === 'gone');
     assert.match(await pgcm(3, 'failover', '--to', sync.name, '--dry-run'), /priority 0/);
     assert.match(await pgcm(3, 'member', 'set', third.name, 'priority=0'), /all commits would wait/);
-    await pgcm(0, 'config', 'rollback', '0');
+    assert.match(await pgcm(3, 'config', 'rollback', '0'), /Add --yes/);
+    await pgcm(0, 'config', 'rollback', '0', '--yes');
     await pgcm(0, 'restart', '--pending');
   });
 

@@ -1,7 +1,6 @@
-import { readTomlFile } from '../../config/files.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { SpecVersion } from '../../domain/operations/operation.js';
-import { describeChanges } from '../../domain/operations/spec-changes.js';
+import { describeChanges, hasRemovals } from '../../domain/operations/spec-changes.js';
 import { EMPTY_SPEC, memberIn, withMember, type Spec } from '../../domain/operations/spec.js';
 import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
 import { clusterSpec, specVersion } from '../../adapters/etcd/stores/operations/operation-records.js';
@@ -10,7 +9,7 @@ import { withEdited } from './editor.js';
 import { propose } from './propose.js';
 import { requireMembers, requireWords, unlessRefused, withCluster, type Opened } from './request.js';
 import { assignment, withoutRule, withSetting } from './spec-edits.js';
-import { specFrom, specText } from './spec-text.js';
+import { readSpecFile, specFile, type Replacement } from './spec-file.js';
 import { localTime } from '../../util/text/times.js';
 import { tuned, type HostSize } from '../../domain/operations/sizing.js';
 import { describeSize } from '../../adapters/postgres/settings/host-size.js';
@@ -78,8 +77,19 @@ function store(
   });
 }
 
+/** In a configuration file, this option would confirm every future change. */
+const hasConsent = ({ config, flags }: Given['context']): boolean => config.yes && flags?.has('yes') === true;
+
+/** Stores a whole spec, and asks first if there is a doubt about it. */
+function replace(given: Given, { spec, doubt }: Replacement, what: string): Promise<number> {
+  const { context } = given;
+  if (doubt === undefined || hasConsent(context)) return store(given, spec, what);
+  context.stderr.write(`${doubt}\n`);
+  return unlessRefused(context, store(given, spec, what, [], true));
+}
+
 const textOf = ({ spec, known }: Given): string =>
-  specText(
+  specFile(
     spec,
     known.members.map(({ name }) => name),
   );
@@ -127,20 +137,14 @@ function unset(given: Given): Promise<number> {
 function edit(given: Given): Promise<number> {
   const { words, context } = given;
   requireWords(words, [0, 1], 'pgcm config edit [FILE]');
-  const use = async (file: string): Promise<number> => {
-    const { table } = await readTomlFile(file, context.signal);
-    if (Object.keys(table).length > 0) return store(given, specFrom(table, given.spec), 'edit');
-    throw new PgcmError(
-      'usage',
-      `${file} is empty, so nothing is changed. To remove all settings, run: pgcm config rollback 0`,
-    );
-  };
+  const use = async (file: string): Promise<number> =>
+    replace(given, await readSpecFile(file, given.spec, context.signal), 'edit');
   return words[0] === undefined ? withEdited(textOf(given), context.stderr, use) : use(words[0]);
 }
 
 function tune(given: Given): Promise<number> {
   const { context, known, spec } = given;
-  const { config, flags, stdout, stderr } = context;
+  const { config, stdout, stderr } = context;
   requireWords(given.words, [0, 0], 'pgcm config tune');
   const work = async (): Promise<number> => {
     const hosts = new Map(known.members.map(({ name }) => [name, sizeOf(given, name)]));
@@ -151,7 +155,7 @@ function tune(given: Given): Promise<number> {
         ? 'The settings already fit these hosts.\n'
         : `"not set" stands for the value in each member's own files.\n`;
     (config.json ? stderr : stdout).write(sizes + remark);
-    const asks = !(config.yes && flags?.has('yes') === true);
+    const asks = !hasConsent(context);
     return await store(given, wanted, 'tune', ['shared_buffers', 'autovacuum_max_workers'], asks);
   };
   return unlessRefused(context, work());
@@ -201,14 +205,19 @@ async function rollback(given: Given): Promise<number> {
     );
   const versions = (await versionsOf(given)).map(({ spec }) => spec);
   const isComplete = now.revision === 0 || versions.at(-1)?.revision === 1;
-  const old = [...versions, ...(isComplete || words[0] === '0' ? [EMPTY_SPEC] : [])].find((one) =>
-    words[0] === undefined
-      ? describeChanges(now, restored(one)).length > 0
-      : String(one.revision) === words[0],
-  );
+  const all = [...versions, ...(isComplete || words[0] === '0' ? [EMPTY_SPEC] : [])];
+  const previous = all.find((one) => describeChanges(now, restored(one)).length > 0);
+  const old = words[0] === undefined ? previous : all.find((one) => String(one.revision) === words[0]);
   if (old === undefined) {
     const which = words[0] === undefined ? 'earlier revision' : `revision ${JSON.stringify(words[0])}`;
     throw new PgcmError('usage', `there is no ${which}. See: pgcm config history`);
   }
-  return store(given, restored(old), `rollback ${old.revision}`);
+  const spec = restored(old);
+  // Revision 0 also lacks what pgcm init has set.
+  const isLastChange = old === previous && old.revision > 0;
+  const doubt =
+    isLastChange || !hasRemovals(now, spec)
+      ? undefined
+      : `A rollback to revision ${old.revision} removes all settings and rules that were added since. To remove single ones, use pgcm config unset.`;
+  return replace(given, { spec, doubt }, `rollback ${old.revision}`);
 }

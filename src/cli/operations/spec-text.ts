@@ -64,7 +64,8 @@ const wrong = (text: string): PgcmError => new PgcmError('usage', text);
 export function specFrom({ hba = [], settings = {}, members = {}, ...policy }: Table, before: Spec): Spec {
   if (!Array.isArray(hba) || !hba.every((rule) => typeof rule === 'string'))
     throw wrong('hba must be a list of texts');
-  let spec: Spec = { ...EMPTY_SPEC, revision: before.revision, working: before.working };
+  const { revision, working, backup, restored, upgraded } = before;
+  let spec: Spec = { ...EMPTY_SPEC, revision, working, backup, restored, upgraded };
   for (const { name, maintenance, mayDifferFrom } of before.members) {
     if (maintenance) spec = withMember(spec, name, { maintenance });
     if (mayDifferFrom !== undefined) spec = withMember(spec, name, { mayDifferFrom });

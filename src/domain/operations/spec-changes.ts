@@ -1,6 +1,6 @@
 import { describePolicy } from '../backup/backup.js';
 import { formatDuration } from '../spans.js';
-import { memberIn, type Configuration, type Spec, type Values } from './spec.js';
+import { EMPTY_SPEC, memberIn, type Configuration, type Spec, type Values } from './spec.js';
 
 /** A spec as a flat list of names and values, without its rules. */
 function valuesOf(spec: Spec, members: readonly string[]): ReadonlyMap<string, string> {
@@ -47,6 +47,19 @@ export function describeChanges(before: Spec, after: Spec): readonly string[] {
   ];
   const isReordered = rules.length === 0 && before.hba.join('\n') !== after.hba.join('\n');
   return [...values.sort(), ...rules, ...(isReordered ? ['the order of the rules has changed'] : [])];
+}
+
+/** Whether `after` lacks a rule or a value of `before`. A member's attribute is removed if it returns to its default. */
+export function hasRemovals(before: Spec, after: Spec): boolean {
+  const members = before.members.map(({ name }) => name);
+  const now = valuesOf(after, members);
+  const unset = valuesOf(EMPTY_SPEC, members);
+  return (
+    before.hba.some((rule) => !after.hba.includes(rule)) ||
+    [...valuesOf(before, members)].some(
+      ([name, value]) => now.get(name) !== value && now.get(name) === unset.get(name),
+    )
+  );
 }
 
 export function changedNames(before: Values, after: Values): readonly string[] {

@@ -25,6 +25,20 @@ const reader = (node: string, ...constraints: string[]): Layout => ({
   runsOn: { vip: 'pg01', reader: node },
 });
 const apart = (score: string) => `<rsc_colocation id="apart" score="${score}" rsc="reader" with-rsc="vip"/>`;
+/** Lets an action wait for the start of a resource that is disabled. */
+const blocking = (then: string, action: string, layout: Layout = {}): Layout => ({
+  ...layout,
+  resources: [...(layout.resources ?? []), address('off', '10.0.0.8', { 'target-role': 'Stopped' })],
+  constraints: [
+    ...(layout.constraints ?? []),
+    `<rsc_order id="waits" first="off" first-action="start" then="${then}" then-action="${action}" symmetrical="false"/>`,
+  ],
+});
+const group: Layout = {
+  resources: [`<group id="both">${address('vip', '10.0.0.9')}${address('rep', '10.0.1.9')}</group>`],
+  constraints: [withRole('both'), ...orders('both')],
+  runsOn: { vip: 'pg01', rep: 'pg01' },
+};
 
 const VIP_MOVES = /will move vip from pg01 to pg02$/;
 const BOTH_MOVE = /move vip from pg01 to pg02, move rep from pg01 to pg02$/;
@@ -47,14 +61,7 @@ const ROWS: Record<string, [Layout, RegExp, Record<string, RegExp>?]> = {
     // The address stays, and pulls the primary back.
     { INFINITY: MAY_RETURN },
   ],
-  'a group of two addresses': [
-    {
-      resources: [`<group id="both">${address('vip', '10.0.0.9')}${address('rep', '10.0.1.9')}</group>`],
-      constraints: [withRole('both'), ...orders('both')],
-      runsOn: { vip: 'pg01', rep: 'pg01' },
-    },
-    BOTH_MOVE,
-  ],
+  'a group of two addresses': [group, BOTH_MOVE],
   'an address that follows the first': [
     {
       ...vipAnd('<rsc_colocation id="chain" score="INFINITY" rsc="rep" with-rsc="vip"/>'),
@@ -127,6 +134,22 @@ const ROWS: Record<string, [Layout, RegExp, Record<string, RegExp>?]> = {
     VIP_MOVES,
     // Sending the address along would leave no primary if the target failed.
     { INFINITY: refusedFor(`the colocation constraint reversed \\(of ${CLONE}, vip\\)`) },
+  ],
+  'a blocked promotion': [blocking(CLONE, 'promote'), refusedFor('the order constraint waits')],
+  'a blocked demotion': [blocking(CLONE, 'demote'), refusedFor('the order constraint waits')],
+  'an address whose start is blocked': [blocking('vip', 'start', vip), /^Pacemaker would not move/],
+  'an address whose stop is blocked': [blocking('vip', 'stop', vip), /^Pacemaker would not move/],
+  'a group in which one start is blocked': [blocking('rep', 'start', group), /^Pacemaker would not move/],
+  'a blocked start of an unrelated resource': [
+    blocking('web', 'start', { resources: [address('web', '10.0.0.7')] }),
+    /^$/,
+  ],
+  'a blocked stop of an unrelated resource': [
+    blocking('web', 'stop', {
+      resources: [address('web', '10.0.0.7', { 'target-role': 'Stopped' })],
+      runsOn: { web: 'pg01' },
+    }),
+    /^$/,
   ],
   'a target in standby mode': [
     { ...vip, standbyMode: 'pg02' },

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -79,19 +80,28 @@ export class Forecaster {
     member: string,
     signal: AbortSignal,
   ): Promise<Way | undefined> {
-    const planWith = async (to: string, followers?: Followers): Promise<SchedulerPlan> => {
-      const request = requestXml(this.#resource, to, 'forecast', followers);
+    const planOf = async (request: readonly string[]): Promise<SchedulerPlan> => {
       const xml = cib.withConstraints([...constraints.map((one) => one.xml), ...request]);
       return readPlan(await this.#tools.schedule(xml, signal), this.#resource);
     };
+    const planWith = (to: string, followers?: Followers): Promise<SchedulerPlan> =>
+      planOf(requestXml(this.#resource, to, 'forecast', followers));
     const plain = await planWith(member);
-    if (plain.promotes === member) return { plan: plain };
-    const score = plain.primitives.map((id) => `master-${id}`).find((name) => cib.hasAttribute(name));
     const resources = colocatedWithPrimary(constraints, [this.#resource, ...plain.primitives]);
+    const works = async ({ promotes, others }: SchedulerPlan): Promise<boolean> => {
+      const stuck = others.filter(strandsResource);
+      if (promotes !== member || stuck.some(({ resource }) => resources.includes(resource))) return false;
+      if (stuck.length === 0) return true;
+      // What is stuck without the request too does not depend on the primary.
+      const { others: anyway } = await planOf([]);
+      return stuck.every((one) => anyway.some((other) => isDeepStrictEqual(one, other)));
+    };
+    if (await works(plain)) return { plan: plain };
+    const score = plain.primitives.map((id) => `master-${id}`).find((name) => cib.hasAttribute(name));
     if (score === undefined || resources.length === 0) return undefined;
     const followers = { resources, score };
     const plan = await planWith(member, followers);
-    if (plan.promotes !== member || plan.others.some(({ action }) => action === 'stop')) return undefined;
+    if (plan.others.some(({ action }) => action === 'stop') || !(await works(plan))) return undefined;
     // To the request, a target that has failed is like one that does not exist. The primary must then stay.
     if ((await planWith(`${member}.failed`, followers)).demotes) return undefined;
     const way = { plan, followers };
@@ -165,6 +175,10 @@ export class Forecaster {
   }
 }
 
+/** Whether a running resource would stay behind, or stop and not start again. A start concerns none that runs. */
+const strandsResource = ({ action, isBlocked, lacksPrerequisite }: PlannedAction): boolean =>
+  action !== 'start' && (isBlocked || lacksPrerequisite);
+
 /** @param own the ids of the clone and of its resources */
 function colocatedWithPrimary(
   constraints: readonly CibConstraint[],
@@ -184,7 +198,8 @@ function mayReturn(member: string): Finding {
   return notice('moves-along', '', text);
 }
 
-function effectsOf({ others }: SchedulerPlan): readonly Finding[] {
+function effectsOf(plan: SchedulerPlan): readonly Finding[] {
+  const others = plan.others.filter(({ isBlocked }) => !isBlocked);
   const describe = ({ action, resource, from, node }: PlannedAction): string =>
     action === 'move'
       ? `move ${resource} from ${from ?? '?'} to ${node}`

@@ -7,7 +7,7 @@ import { PgcmError } from '../../domain/errors.js';
 export interface SchedulerPlan {
   /** The resources inside the promotable clone. */
   readonly primitives: readonly string[];
-  /** The node on which it would promote PostgreSQL, if any. */
+  /** The node on which it would promote PostgreSQL, if any. None if an action on PostgreSQL is blocked there or on the primary. */
   readonly promotes: string | undefined;
   /** Whether it would demote or stop the primary. */
   readonly demotes: boolean;
@@ -23,12 +23,17 @@ export interface PlannedAction {
   readonly from: string | undefined;
   /** The node of the resource after the action, or the one on which it stops. */
   readonly node: string;
+  /** The scheduler wants the action, but cannot run it. */
+  readonly isBlocked: boolean;
+  /** Whether an action that must come first cannot run. The scheduler reports a move whose start cannot run as such a stop. */
+  readonly lacksPrerequisite: boolean;
 }
 
 const optional = z.string().optional();
 const action = z.object({
   ...{ action: z.string(), resource: z.string() },
   ...{ role: optional, 'next-role': optional, source: optional, dest: optional, node: optional },
+  ...{ blocked: optional, reason: optional },
 });
 const resources = z.array(z.object({ id: z.string() })).default([]);
 const clone = z.object({
@@ -81,21 +86,28 @@ export function readPlan(xml: string, resource: string): SchedulerPlan {
     ...one,
     resource: withoutNumber(one.resource),
     node: one.dest ?? one.node ?? one.source ?? '',
+    isBlocked: one.blocked === 'true',
   }));
   const ofPostgres = actions.filter((one) => primitives.includes(one.resource));
   const demotion = ofPostgres.find((one) => isPromotedRole(one.role));
+  const from = demotion && (demotion.source ?? demotion.node);
+  const to = ofPostgres.find((one) => isPromotedRole(one['next-role']) && one.action !== 'demote')?.node;
+  // A promotion that waits for a blocked demotion is not marked itself.
+  const isStuck = ofPostgres.some(({ isBlocked, node }) => isBlocked && (node === to || node === from));
   return {
     primitives: [...new Set(primitives)],
-    promotes: ofPostgres.find((one) => isPromotedRole(one['next-role']) && one.action !== 'demote')?.node,
+    promotes: isStuck ? undefined : to,
     demotes: demotion !== undefined,
-    from: demotion && (demotion.source ?? demotion.node),
+    from,
     others: actions
       .filter((one) => !ofPostgres.includes(one))
-      .map(({ action: what, resource: id, source, node }) => ({
+      .map(({ action: what, resource: id, source, node, isBlocked, reason }) => ({
         action: what,
         resource: id,
         from: source,
         node,
+        isBlocked,
+        lacksPrerequisite: reason?.startsWith('unrunnable ') === true,
       })),
   };
 }

@@ -2,6 +2,7 @@ import { hostname } from 'node:os';
 import { describeFinding } from '../domain/checks/finding.js';
 import { versionProblems, type ProgramVersions, type VersionProblem } from '../domain/checks/versions.js';
 import { PgcmError } from '../domain/errors.js';
+import { programOf } from './programs/postmaster.js';
 import type { System } from './system.js';
 
 export interface Programs {
@@ -18,8 +19,13 @@ export async function installedVersions(
 ): Promise<ProgramVersions> {
   const ask = async (program: string, argument: string): Promise<string | undefined> =>
     /\d+\.\d+(\.\d+)?/.exec(await system.run(program, [argument]).catch(() => ''))?.[0];
+  const releaseOf = async (major: string): Promise<string> => {
+    const release = await ask(programOf(major, 'postgres'), '--version');
+    // A beta has no minor version, but its package may name another number.
+    return release?.startsWith(`${major}.`) === true ? release : major;
+  };
   return {
-    postgres,
+    postgres: postgres === undefined ? undefined : await releaseOf(postgres),
     pgbouncer: bouncer === true ? await ask('/usr/sbin/pgbouncer', '--version') : undefined,
     etcd: etcd === true ? await ask('etcd', '--version') : undefined,
     pgbackrest: postgres === undefined ? undefined : await ask('pgbackrest', 'version'),

@@ -4,10 +4,11 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { it } from 'node:test';
 import { withVersionTable } from '../../scripts/docs/versions.js';
+import { postgresFault, versionFindings } from '../../src/domain/checks/versions.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { installedPostgres } from '../../src/setup/host.js';
 import { wantedPostgres } from '../../src/setup/init/postgres-version.js';
-import { requireVersions } from '../../src/setup/versions.js';
+import { installedVersions, requireVersions } from '../../src/setup/versions.js';
 
 function host(etcd: string, bouncer: string, backrest: string | undefined) {
   const said: Record<string, string | undefined> = {
@@ -79,6 +80,37 @@ it('the bugs and limits of a pgBackRest that earlier releases accepted are named
   assert.match(await check('2.59.1', '19'), /^Note: pgcm is not tested/);
   assert.match(await check('2.50', '16'), /^Note: .* repo1-block/);
   assert.equal(await check('2.60.0', '19'), '');
+});
+
+it('a release of PostgreSQL that can lose commits is refused, and the status names it', async () => {
+  for (const [major, bad, good] of [
+    ['14', '14.17', '14.18'],
+    ['15', '15.0', '15.13'],
+    ['16', '16.8', '16.10'],
+    ['17', '17.4', '17.5'],
+  ] as const) {
+    const having = (release: string) => ({
+      run: (program: string) =>
+        Promise.resolve(
+          program === `/usr/lib/postgresql/${major}/bin/postgres`
+            ? `postgres (PostgreSQL) ${release} (Debian ${release}-1)`
+            : '',
+        ),
+    });
+    const programs = { postgres: major };
+    const advice = new RegExp(`PostgreSQL ${bad} .*lose commits.*apt install postgresql-${major}\\)$`);
+    for (const cluster of ['new', 'existing'] as const)
+      await assert.rejects(requireVersions(having(bad), programs, cluster), advice);
+    const found = versionFindings('pg01', await installedVersions(having(bad), programs));
+    assert.deepEqual(
+      found.map(({ kind }) => kind),
+      ['bad-version'],
+    );
+    assert.match(postgresFault(bad) ?? '', advice);
+    assert.equal(await requireVersions(having(good), programs), '');
+    assert.equal(postgresFault(good), undefined);
+    assert.deepEqual(versionFindings('pg01', programs), []);
+  }
 });
 
 it('a client is no server', async (test) => {

@@ -1,4 +1,4 @@
-import { finding, type Finding } from './finding.js';
+import { describeFinding, finding, type Finding } from './finding.js';
 
 /**
  * How the setup treats a bad version. `refused in a new cluster` is only a warning for a cluster that exists, because
@@ -15,6 +15,8 @@ export interface BadVersions {
   /** If set, they are bad only with this major version of PostgreSQL, or a later one. */
   readonly postgres?: string;
   readonly severity: VersionSeverity;
+  /** Replaces the sentence in `howToUpdate`. */
+  readonly update?: string;
 }
 
 export interface ProgramRow {
@@ -31,7 +33,7 @@ export const programKeys = ['postgres', 'pgbouncer', 'etcd', 'pgbackrest'] as co
 
 export type ProgramKey = (typeof programKeys)[number];
 
-/** The programs that a host has and uses. For PostgreSQL, this is the cluster's major version. */
+/** The programs that a host has and uses. For PostgreSQL, this is the installed release of the cluster's major version, or that alone. */
 export type ProgramVersions = { readonly [key in ProgramKey]?: string | undefined };
 
 const backsUp = (postgres: string, fixed: string, severity: VersionSeverity): BadVersions => ({
@@ -41,9 +43,22 @@ const backsUp = (postgres: string, fixed: string, severity: VersionSeverity): Ba
   why: `cannot back up PostgreSQL ${postgres} or later`,
 });
 
+/** Until the checkpointer has first read synchronous_standby_names, a commit waits for no standby and at no barrier. */
+const skipsStandby = (major: number, minor: number): BadVersions => ({
+  from: `${major}.0`,
+  fixed: `${major}.${minor}`,
+  severity: 'refused',
+  why: 'has a bug that can lose commits just after a start',
+  update: `Run: apt update && apt install postgresql-${major}`,
+});
+
 /** For the setup, `pgcm status` and docs/install.md. test/acceptance/newest.test.ts tries the newest of each. */
 export const versionTable: Readonly<Record<ProgramKey, ProgramRow>> = {
-  postgres: { name: 'PostgreSQL', tested: ['14', '15', '16', '17', '18', '19'], bad: [] },
+  postgres: {
+    name: 'PostgreSQL',
+    tested: ['14', '15', '16', '17', '18', '19'],
+    bad: [skipsStandby(14, 18), skipsStandby(15, 13), skipsStandby(16, 9), skipsStandby(17, 5)],
+  },
   pgbouncer: {
     name: 'PgBouncer',
     tested: ['1.18', '1.24', '1.26'],
@@ -123,6 +138,12 @@ export function versionFindings(host: string, versions: ProgramVersions): readon
   return versionProblems(host, versions).map((problem) => problem.finding);
 }
 
+/** What to say of a release of PostgreSQL, such as 17.4, if it is known to be bad. */
+export function postgresFault(release: string): string | undefined {
+  const problem = problemOf('', 'postgres', { postgres: release });
+  return problem === undefined || problem.severity === 'note' ? undefined : describeFinding(problem.finding);
+}
+
 function problemOf(host: string, key: ProgramKey, versions: ProgramVersions): VersionProblem | undefined {
   const { name, tested, bad } = versionTable[key];
   const version = versions[key];
@@ -133,11 +154,12 @@ function problemOf(host: string, key: ProgramKey, versions: ProgramVersions): Ve
       numberOf(version) < numberOf(fixed) &&
       numberOf(postgres) <= numberOf(versions.postgres ?? '0'),
   );
-  if (fault !== undefined) {
-    const { severity, fixed, why } = fault;
+  // A major version alone does not say which bugs are fixed.
+  if (fault !== undefined && version.includes('.')) {
+    const { severity, fixed, why, update = howToUpdate[key] } = fault;
     const mayRemove = key === 'pgbackrest' && severity !== 'note';
     const orElse = mayRemove ? '. Or remove it if pgcm is to make no backups' : '';
-    const wayOut = `install ${name} ${fixed} or later. ${howToUpdate[key]}${orElse}`;
+    const wayOut = `install ${name} ${fixed} or later. ${update}${orElse}`;
     const kind = severity === 'note' ? 'untested-version' : 'bad-version';
     return { severity, finding: finding(kind, host, `${name} ${version} ${why}`, wayOut) };
   }

@@ -1,10 +1,5 @@
+import { postgresFault } from '../../../domain/checks/versions.js';
 import type { Session } from '../client/connection.js';
-
-/**
- * PostgreSQL had a bug: just after server startup, a commit did not always wait for the synchronous standby. This table
- * maps each major version to the first minor release with the fix.
- */
-const FIXED_IN: Readonly<Record<number, number>> = { 14: 18, 15: 13, 16: 9, 17: 5 };
 
 const QUERY = `
   SELECT concat_ws(' ', 'database ' || datname, 'role ' || rolname, 'has ' || setting) AS found
@@ -20,7 +15,7 @@ const QUERY = `
 /**
  * Lists the problems that an administrator should fix on the running primary:
  * - synchronous_commit is weaker than `on`. Acknowledged commits can then be lost.
- * - PostgreSQL is an old minor release that can lose commits (see FIXED_IN).
+ * - The table of versions knows this release to be bad. A host that was set up by hand reports no versions.
  * - max_slot_wal_keep_size is set to unlimited. While a member is stopped, the other members keep WAL for it in
  *   replication slots. This WAL can fill their disks.
  */
@@ -28,8 +23,6 @@ export async function unsafeSettings(connection: Session): Promise<readonly stri
   const settings = (await connection.query(QUERY)).map(({ found }) => String(found));
   const [row] = await connection.query(`SELECT current_setting('server_version_num') AS version`);
   const version = Number(row?.['version']);
-  const [major, minor] = [Math.floor(version / 10_000), version % 10_000];
-  const fixed = FIXED_IN[major] ?? 0;
-  const old = `PostgreSQL ${major}.${minor} has a bug that can lose commits: update it to ${major}.${fixed}`;
-  return minor < fixed ? [...settings, old] : settings;
+  const fault = postgresFault(`${Math.floor(version / 10_000)}.${version % 10_000}`);
+  return fault === undefined ? settings : [...settings, fault];
 }

@@ -41,7 +41,10 @@ export const hostReport = new StoredRecord<HostReport>(
       ).optional(),
       old: list(id(''), 20, 'The systemd units whose program or libraries were replaced since their start.'),
       versions: object({
-        postgres: text(32, 'The major version of PostgreSQL.').optional(),
+        postgres: text(
+          32,
+          'The version of PostgreSQL. Earlier releases give only the major version.',
+        ).optional(),
         pgbouncer: text(32, 'The version of PgBouncer.').optional(),
         etcd: text(32, 'The version of etcd.').optional(),
         pgbackrest: text(32, 'The version of pgBackRest.').optional(),

@@ -126,14 +126,18 @@ describe('a chosen data directory', () => {
   });
 });
 
-it('without a chosen directory, a missing volume is a warning until it has data', async () => {
+it('without a chosen directory, a missing volume is refused too', async () => {
   const place = { dataDirectory: `${folder}/disk/17/pgcm`, configFile: '', port };
   const check = () => requireDataFolder(given(), place, 'init', folder);
   await check();
   assert.equal(warnings, '');
   await system.write('/etc/fstab', `UUID=2 ${folder}/disk xfs nofail\n`);
-  await check();
-  assert.match(warnings, /disk from \/etc\/fstab is not mounted/);
+  for (const command of ['init', 'join'] as const)
+    await assert.rejects(
+      requireDataFolder(given(), place, command, folder),
+      /disk from \/etc\/fstab is not mounted/,
+    );
+  await system.write('/etc/fstab', '');
   writeFileSync(`${folder}/volume`, `${folder}/disk\n`);
   await check();
   await system.write(places.follower, '');

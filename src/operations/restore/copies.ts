@@ -5,6 +5,7 @@ import { exists, resolved } from '../../adapters/postgres/disk/layout.js';
 import { FOR_RUNNING_MEMBER, Room } from '../../adapters/postgres/disk/room.js';
 import { requireSandbox } from '../../adapters/postgres/disk/sandbox.js';
 import { preciousFolders } from '../../adapters/postgres/disk/side-folders.js';
+import { requireMounted } from '../../adapters/postgres/disk/volume.js';
 import { makeFolder } from '../../adapters/postgres/files.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { findPostmaster } from '../../adapters/postgres/process/processes.js';
@@ -96,6 +97,7 @@ export async function requireApart(options: ServerOptions, folder: string): Prom
 /** Checks the room and the sandbox, and changes nothing. @throws PgcmError `refused` */
 export async function examineCopy({ options, folder, route }: Copy, signal: AbortSignal): Promise<Room> {
   const room = new Room('the restore', options.member, FOR_RUNNING_MEMBER);
+  await requireMounted(options.member, folder);
   await requireSandbox(options, signal);
   // The rest of an earlier attempt is deleted first.
   if (!(await exists(join(folder, UNFINISHED)))) await room.require([[folder, route.backups[0].size]]);

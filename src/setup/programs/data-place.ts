@@ -1,7 +1,7 @@
 import { stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { isEmpty, LOST_AND_FOUND, namesIn, resolved } from '../../adapters/postgres/disk/layout.js';
-import { requireVolume, volumeOf } from '../../adapters/postgres/disk/volume.js';
+import { requireMounted, requireVolume, volumeOf } from '../../adapters/postgres/disk/volume.js';
 import { parseAddress, quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import { isWithin } from '../../util/files/folders.js';
@@ -56,12 +56,12 @@ export const isPortInUse = (port: number, signal: AbortSignal): Promise<boolean>
   listens(parseAddress('127.0.0.1'), port, 2_000, signal);
 
 /**
- * Changes nothing. The directory may have a database. Unless it was chosen, only a follower's missing volume is refused.
+ * Changes nothing. The directory may have a database. Unless it was chosen, only a missing volume is refused.
  * @param command only `init` can take another path
  * @throws PgcmError `refused` if this host should not put data there
  */
 export async function requireDataFolder(
-  { system, host: { name }, warn }: InitOptions,
+  { system, host: { name } }: InitOptions,
   { dataDirectory, volume }: Place,
   command: 'init' | 'join',
   stateDirectory: string = places.state,
@@ -71,18 +71,9 @@ export async function requireDataFolder(
     await requireVolume({ dataDirectory, stateDirectory, member: name });
   const refusal = (why: string): PgcmError =>
     new PgcmError('refused', `${name} cannot keep its data in ${dataDirectory}, because ${why}`);
+  await requireMounted(name, dataDirectory, (path) => system.read(path));
+  if (volume === undefined) return;
   const [real, own] = [await resolved(dataDirectory), await volumeOf(dataDirectory)];
-  const absent = mountPointsIn((await system.read('/etc/fstab')) ?? '').find(
-    (mount) => isWithin(real, mount) && !isWithin(own, mount),
-  );
-  if (volume === undefined) {
-    if (absent !== undefined)
-      warn?.(
-        `${absent} from /etc/fstab is not mounted on ${name}, and mounting it later would hide the data in ${dataDirectory}. To use that volume, interrupt this command, and run: mount ${absent}`,
-      );
-    return;
-  }
-  if (absent !== undefined) throw refusal(`${absent} from /etc/fstab is not mounted. Run: mount ${absent}`);
   const nearest = await nearestExisting(real);
   if (!(await stat(nearest)).isDirectory()) throw refusal(`${nearest} is not a folder. Move it away`);
   if (own === '/' && volume !== '/' && nearest !== real)
@@ -108,9 +99,6 @@ export async function requireDataFolder(
       `PostgreSQL cannot read its ${LOST_AND_FOUND}. ${command === 'init' ? below : `Run: chown postgres ${real} ${lost}`}`,
     );
 }
-
-const mountPointsIn = (fstab: string): readonly string[] =>
-  [...fstab.matchAll(/^[ \t]*[^#\s]\S*[ \t]+(\/\S*?)\/*[ \t]/gm)].map(([, mount = '/']) => mount);
 
 const nearestExisting = (path: string): Promise<string> =>
   stat(path).then(() => path, () => nearestExisting(dirname(path))); // oxfmt-ignore

@@ -9,6 +9,7 @@ import type { ServerOptions } from '../options.js';
 import { exchangeFile } from '../data/state-files.js';
 import { baseOf, exists, namesIn, OF_WAL, outerFoldersOf, PLACE_NAME, resolved, WAL } from './layout.js';
 import { preciousFolders } from './side-folders.js';
+import { requireMounted } from './volume.js';
 import { statePath } from '../../../util/files/state-paths.js';
 
 /**
@@ -41,6 +42,8 @@ export const isFolder = (path: string): Promise<boolean> =>
 /** @throws PgcmError `refused` unless this host has the folder for a tablespace */
 export async function requireBase(options: Owner, location: string): Promise<string> {
   const base = baseOf(location);
+  // A folder with content is in use, wherever it lies.
+  if ((await namesIn(base).catch(() => [])).length === 0) await requireMounted(options.member, base);
   if (await isFolder(base)) return resolved(base);
   throw missingBase(options, base);
 }

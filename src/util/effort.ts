@@ -1,5 +1,5 @@
 import { kernelFile, kernelNames } from './kernel-files.js';
-import { flushOf, hasFlushed, type Flush } from './flush-progress.js';
+import { flushOf, hasFlushed, type FlushReading } from './flush-progress.js';
 
 /** A process that only wakes up to look for work uses at most this many clock ticks between two readings. */
 const IDLE_TICKS = 2;
@@ -12,7 +12,7 @@ interface Effort {
   /** How often the process has begun to wait. */
   readonly waits: number;
   /** Set while it waits for a flush. */
-  readonly flush?: Flush | undefined;
+  readonly flush?: FlushReading | undefined;
 }
 
 /**

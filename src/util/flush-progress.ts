@@ -23,7 +23,7 @@ interface FileSystem {
   readonly usesBacklog: boolean;
 }
 
-export interface Flush {
+export interface FlushReading {
   /** Those in which the process has files open, by the id of their mount. */
   readonly fileSystems: ReadonlyMap<string, FileSystem>;
   /** The fewest pages that the host had left to write during this wait. Other writers cannot lower that for ever. */
@@ -34,7 +34,11 @@ export interface Flush {
  * @param before the last reading in the same wait
  * @returns undefined unless the process waits for a flush
  */
-export function flushOf(pid: number, before: Flush | undefined, root: string): Flush | undefined {
+export function flushOf(
+  pid: number,
+  before: FlushReading | undefined,
+  root: string,
+): FlushReading | undefined {
   const own = `${root}/proc/${pid}`;
   if (!FLUSH_WAIT.test(kernelFile(`${own}/wchan`))) return undefined;
   // Unlike a stat of the file, fdinfo does not call its file system.
@@ -56,7 +60,7 @@ export function flushOf(pid: number, before: Flush | undefined, root: string): F
 }
 
 /** Each file system must have advanced, so that a busy disk does not hide one that hangs. */
-export function hasFlushed(before: Flush, now: Flush): boolean {
+export function hasFlushed(before: FlushReading, now: FlushReading): boolean {
   const hasAdvanced = ([id, { written, usesBacklog }]: readonly [string, FileSystem]): boolean =>
     written > (before.fileSystems.get(id)?.written ?? written) ||
     (usesBacklog && now.leastBacklog < before.leastBacklog);

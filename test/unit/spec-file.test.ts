@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { readSpecFile, specFile, type Replacement } from '../../src/cli/operations/spec-file.js';
+import { readSpecFile, specFile, type WholeSpec } from '../../src/cli/operations/spec-file.js';
 import { specText } from '../../src/cli/operations/spec-text.js';
 import { hasCode } from '../../src/domain/errors.js';
 import { describeChanges } from '../../src/domain/operations/spec-changes.js';
@@ -28,7 +28,7 @@ const PARTS = [
   /^\[members\.pg02\][^[]*/m,
 ];
 
-async function read(content: string | Buffer, spec = now): Promise<Replacement> {
+async function read(content: string | Buffer, spec = now): Promise<WholeSpec> {
   const folder = mkdtempSync(join(tmpdir(), 'pgcm-spec-'));
   writeFileSync(join(folder, 'file'), content);
   return readSpecFile(join(folder, 'file'), spec, new AbortController().signal).finally(() =>

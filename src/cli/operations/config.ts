@@ -9,7 +9,7 @@ import { withEdited } from './editor.js';
 import { propose } from './propose.js';
 import { requireMembers, requireWords, unlessRefused, withCluster, type Opened } from './request.js';
 import { assignment, withoutRule, withSetting } from './spec-edits.js';
-import { readSpecFile, specFile, type Replacement } from './spec-file.js';
+import { readSpecFile, specFile, type WholeSpec } from './spec-file.js';
 import { localTime } from '../../util/text/times.js';
 import { tuned, type HostSize } from '../../domain/operations/sizing.js';
 import { describeSize } from '../../adapters/postgres/settings/host-size.js';
@@ -81,7 +81,7 @@ function store(
 const hasConsent = ({ config, flags }: Given['context']): boolean => config.yes && flags?.has('yes') === true;
 
 /** Stores a whole spec, and asks first if there is a doubt about it. */
-function replace(given: Given, { spec, doubt }: Replacement, what: string): Promise<number> {
+function replace(given: Given, { spec, doubt }: WholeSpec, what: string): Promise<number> {
   const { context } = given;
   if (doubt === undefined || hasConsent(context)) return store(given, spec, what);
   context.stderr.write(`${doubt}\n`);

@@ -29,14 +29,14 @@ export function specFile(spec: Spec, members: readonly string[]): string {
   ].join('\n');
 }
 
-export interface Replacement {
+export interface WholeSpec {
   readonly spec: Spec;
   /** Why the change needs consent. Undefined if it needs none. */
   readonly doubt: string | undefined;
 }
 
 /** @throws PgcmError `usage` */
-export async function readSpecFile(file: string, now: Spec, signal: AbortSignal): Promise<Replacement> {
+export async function readSpecFile(file: string, now: Spec, signal: AbortSignal): Promise<WholeSpec> {
   const { [SECTION]: section = {}, ...table } = (await readTomlFile(file, signal)).table;
   const origin = originShape.safeParse(section).data;
   if (origin === undefined)

@@ -331,6 +331,18 @@ export interface ReplayConflicts {
   end(signal: AbortSignal): Promise<readonly StandbyTransaction[]>;
 }
 
+/** The member for which a primary shuts down. */
+export interface Successor {
+  readonly name: string;
+  /** May delay the checks that follow, once PostgreSQL has exited. */
+  readonly giveWay: () => Promise<void>;
+  /**
+   * Prevents its promotion. Called if it may still lack a commit at the limit, and the shutdown is then not cut short.
+   * Undefined if the administrator has accepted the loss.
+   */
+  readonly giveUp: ((cause: unknown) => Promise<void>) | undefined;
+}
+
 /** What a planned switchover needs from the PostgreSQL of the old primary. `target` is the name of a standby. */
 export interface OldPrimary {
   /**
@@ -347,10 +359,10 @@ export interface OldPrimary {
 
   /**
    * Stops this primary: cleanly if that takes at most `limit`, and otherwise immediately.
-   * @param giveWay may delay the checks that follow, once PostgreSQL has exited
+   * @param successor gets the commits that clients have made since `drain`, before the shutdown can be cut short
    * @returns whether the shutdown was clean
    */
-  shutDown(limit: Milliseconds, signal: AbortSignal, giveWay?: () => Promise<void>): Promise<boolean>;
+  shutDown(limit: Milliseconds, signal: AbortSignal, successor?: Successor): Promise<boolean>;
 
   /** Set if the last `shutDown` was not clean, and the cause is known. */
   readonly lastCut?: CutShutdown | undefined;

@@ -97,6 +97,38 @@ describe('a planned switchover of a native cluster', () => {
     })().catch(() => client.end());
   }
 
+  /**
+   * Commits asynchronously without a pause, like clients that bypass PgBouncer. One keeps its session, and one logs in
+   * for each commit.
+   * @returns a function that stops them, and returns the acknowledged rows that a member lacks
+   */
+  async function commitDirectly(): Promise<(member: NativeMember) => Promise<unknown>> {
+    await old.ask('DROP TABLE IF EXISTS direct; CREATE TABLE direct (n serial)');
+    const insert = 'INSERT INTO direct DEFAULT VALUES RETURNING n';
+    const acknowledged: unknown[] = [];
+    const write = async (commits: number): Promise<void> => {
+      const client = old.client();
+      try {
+        await client.connect();
+        await client.query('SET synchronous_commit = off');
+        for (let count = 0; count < commits; count += 1)
+          acknowledged.push((await client.query<{ n: number }>(insert)).rows[0]?.n);
+      } finally {
+        await client.end();
+      }
+    };
+    const writers = [Infinity, 1].map(async (commits) => {
+      for (;;) await write(commits);
+    });
+    const ended = Promise.allSettled(writers);
+    await eventually(() => acknowledged.length > 20);
+    return async (member) => {
+      await ended;
+      return member.ask(`SELECT count(*)::int FROM (
+        SELECT unnest('{${acknowledged.join()}}'::int[]) EXCEPT SELECT n FROM direct) AS lost`);
+    };
+  }
+
   async function freeze(t: TestContext, member: NativeMember, title: string): Promise<() => void> {
     const { pid } =
       (await member.processes()).find(({ pid }) =>
@@ -169,6 +201,50 @@ describe('a planned switchover of a native cluster', () => {
     const cut = { during: 'exits', written: 0 };
     assert.deepEqual(await run.finish(target), { kind: 'streaming', already: false, cut });
     assert.equal(await count(target), rows);
+  });
+
+  for (const via of ['the primary', 'another member'])
+    it(`loses no commit of a direct client if the shutdown hangs after a request to ${via}`, async (t) => {
+      const run = await switchover(t, 2_000);
+      await run.prepare(target);
+      const lostOn = await commitDirectly();
+      await freeze(t, old, 'checkpointer');
+      await run.migrate(target, via === 'the primary' ? old : third);
+      assert.equal((await run.finish(target)).kind, 'streaming');
+      assert.equal(await lostOn(target), 0);
+    });
+
+  it('loses no commit of a direct client if the backend of another one does not exit', async (t) => {
+    const run = await switchover(t, 2_000);
+    await run.prepare(target);
+    const stuck = old.client();
+    await stuck.connect();
+    t.after(() => stuck.end());
+    const [row] = (await stuck.query<{ pid: number }>('SELECT pg_backend_pid() AS pid')).rows;
+    sendSignal(row?.pid ?? assert.fail(), 'SIGSTOP');
+    const lostOn = await commitDirectly();
+    await run.migrate(target);
+    assert.equal((await run.finish(target)).kind, 'streaming');
+    assert.equal(await lostOn(target), 0);
+  });
+
+  it('stays on the old primary if the last commits of a direct client cannot reach the target', async (t) => {
+    const run = await switchover(t, 2_000);
+    const { timeline } = (await cluster.record()) ?? assert.fail();
+    await run.prepare(target);
+    const lostOn = await commitDirectly();
+    const sender = await old.ask(`SELECT pid FROM pg_stat_replication WHERE application_name = '${target.name}'`);
+    // While pgcm is frozen, the clients go on between the request and the shutdown.
+    const thaw = old.freezePgcm();
+    t.after(thaw);
+    await run.migrate(target, third);
+    sendSignal(Number(sender), 'SIGSTOP');
+    t.after(() => sendSignal(Number(sender), 'SIGCONT'));
+    await delay(100);
+    thaw();
+    await eventually(async () => ((await cluster.record())?.timeline ?? 0) > timeline, { limit: 60_000 });
+    assert.equal(await cluster.primary(), old, cluster.story());
+    assert.equal(await lostOn(old), 0);
   });
 
   it('says if the shutdown was cut short in its checkpoint, and how much that had written', async (t) => {

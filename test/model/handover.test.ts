@@ -15,6 +15,8 @@ describe('if one rule of the handover is missing, the model finds a problem', ()
   const late = /after the clients had returned to the old one$/;
   const leads: Record<HandoverRule, RegExp> = {
     drain: /an acknowledged commit is lost$/,
+    last: /a commit of a direct client is lost$/,
+    giveUp: /a commit of a direct client is lost$/,
     shutdown: /a member needs a repair$/,
     limit: /stuck$/,
     request: late,

@@ -4,10 +4,13 @@ import { explore, type Exploration, type Step } from './explorer.js';
 /**
  * The model of one planned switchover in a native cluster (docs/developers/model.md). The cluster model shows that no order of
  * stops and promotions loses a synchronous commit. This model adds what a planned switchover promises beyond that.
- * WAL is a count of records. Every commit is asynchronous, which is the worst case.
+ * WAL is a count of records. Every commit is asynchronous, which is the worst case. Direct clients commit until the
+ * shutdown begins. If `supervise` dies on the old primary, they may lose commits, as in a failover.
  */
 export const handoverRules = {
   drain: 'the request is written only after a synchronous commit has sent all WAL to the target',
+  last: 'the shutdown is cut short only after a last commit has sent all WAL to the target',
+  giveUp: 'if that commit is late, the old primary withdraws the request before the target stops waiting',
   shutdown: 'the target waits for the end of the stream before its promotion',
   limit: 'the target waits for the end of the stream only for a limited time',
   request: 'a promotion is claimed and confirmed only while the request exists',
@@ -26,11 +29,15 @@ export interface Handover {
   readonly target: 'standby' | 'claimed' | 'promoted' | 'confirmed' | 'failed';
   /** Whether supervise works on the old primary. */
   readonly isSupervised: boolean;
+  readonly hasDied: boolean;
+  readonly hasLastCommit: boolean;
   /** Whether a time limit has ended the shutdown, or the target's wait for it. */
   readonly isForced: boolean;
   /** The end of the old primary's WAL, of its last acknowledged commit, and of the WAL on the two standbys. */
   readonly written: number;
   readonly acknowledged: number;
+  /** The same for direct clients. */
+  readonly direct: number;
   readonly received: number;
   readonly third: number;
 }
@@ -40,7 +47,8 @@ const MAX_WRITES = 3;
 const initial: Handover = {
   ...{ clients: 'running', command: 'begun', hasRequest: false, hasLock: true },
   ...{ old: 'primary', target: 'standby', isSupervised: true, isForced: false },
-  ...{ written: 0, acknowledged: 0, received: 0, third: 0 },
+  ...{ hasDied: false, hasLastCommit: false },
+  ...{ written: 0, acknowledged: 0, direct: 0, received: 0, third: 0 },
 };
 
 type Has = (rule: HandoverRule) => boolean;
@@ -52,6 +60,7 @@ function postgres({ clients, old, target, written, received, third }: Handover):
   const next = written + 1;
   return [
     [writes && clients !== 'paused' && clients !== 'moved', 'a client commits', { written: next, acknowledged: next }, 'may'],
+    [writes, 'a direct client commits', { written: next, direct: next }, 'may'],
     [writes, 'autovacuum writes', { written: next }, 'may'],
     [old === 'stopping', 'the shutdown checkpoint is written', { old: 'checkpointed', written: next }, 'may'],
     [sends && received < written && (target === 'standby' || target === 'claimed'), 'the target receives WAL', { received: received + 1 }],
@@ -84,21 +93,27 @@ const healthy: View = {
 
 /** The production code chooses what the two members do. */
 function members(state: Handover, has: Has, table: readonly Decision[]): readonly Change[] {
-  const { old, target, hasRequest, hasLock, isSupervised } = state;
+  const { old, target, hasRequest, hasLock, isSupervised, hasLastCommit, written, received } = state;
   const does = (view: Partial<View>) => decide({ ...healthy, ...view }, table).action;
   const isValid = (hasRequest || !has('request')) && (hasLock || !has('lock')) && old !== 'again';
   const handsOver =
     does({ local: 'primary', isConfirmed: true, isHandingOver: hasRequest && hasLock }) === 'hand-over';
   const isStopping = old === 'stopping' || old === 'checkpointed';
+  const mayCut = hasLastCommit || !has('last');
+  // The target's limit is longer than the old primary's.
+  const isOverdue = mayCut || !hasRequest || !hasLock || state.hasDied || !has('giveUp');
   const isBusy = target === 'claimed' || target === 'promoted';
   return [
     [isSupervised && old === 'primary' && handsOver, 'the old primary begins a fast shutdown', { old: 'stopping' }],
-    [isSupervised && isStopping, 'the shutdown takes too long, and becomes immediate', { old: 'down', isForced: true }],
-    [isSupervised, 'supervise dies on the old primary', { isSupervised: false }, 'may'],
+    [isSupervised && old === 'stopping' && received === written, 'the last commit succeeds', { hasLastCommit: true }, 'may'],
+    [isSupervised && isStopping && !mayCut && hasRequest, 'the old primary withdraws the request', { hasRequest: false }],
+    [isSupervised && isStopping && !hasRequest, 'it finishes the shutdown without the target', { old: 'down', isForced: true }],
+    [isSupervised && isStopping && mayCut, 'the shutdown takes too long, and becomes immediate', { old: 'down', isForced: true }],
+    [isSupervised, 'supervise dies on the old primary', { isSupervised: false, hasDied: true }, 'may'],
     [!isSupervised && target !== 'claimed', 'supervise is back on the old primary', { isSupervised: true }],
     [target === 'standby' && isValid && does({ isRequested: hasRequest }) === 'promote', 'the target claims a timeline', { target: 'claimed' }],
     [target === 'claimed' && (old === 'down' || !has('shutdown')), 'the target is promoted', { target: 'promoted' }],
-    [target === 'claimed' && has('limit'), 'the target stops waiting, and is promoted', { target: 'promoted', isForced: true }],
+    [target === 'claimed' && has('limit') && isOverdue, 'the target stops waiting, and is promoted', { target: 'promoted', isForced: true }],
     [target === 'promoted' && isValid, 'the promotion is confirmed', { target: 'confirmed' }],
     [target === 'promoted' && !isValid, 'the promotion is not confirmed', { target: 'failed' }],
     [isBusy, 'the promotion fails', { target: 'failed' }, 'may'],
@@ -112,6 +127,8 @@ function broken({
   isForced,
   written,
   acknowledged,
+  direct,
+  hasDied,
   received,
   third,
 }: Handover): string | undefined {
@@ -119,6 +136,7 @@ function broken({
   if (clients === 'back')
     return 'the target became the primary after the clients had returned to the old one';
   if (received < acknowledged) return 'an acknowledged commit is lost';
+  if (received < direct && !hasDied) return 'a commit of a direct client is lost';
   return !isForced && Math.max(written, third) > received ? 'a member needs a repair' : undefined;
 }
 

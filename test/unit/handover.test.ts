@@ -46,6 +46,10 @@ function on(member: string) {
         await ready;
         did.push(await setTimeout(100, wanted));
       },
+      withdrawMoves: (id) => {
+        did.push(`withdraw ${id}`);
+        return setTimeout(10, []);
+      },
     },
     onDue: (): void => void did.push(`due ${handover.due?.id}`),
   });
@@ -175,6 +179,23 @@ describe('the primary in a planned switchover', () => {
       assert.deepEqual(
         log.lines.map((line) => [line.level, line['elapsed_ms']]),
         [[isClean ? 'info' : 'warn', 30]],
+      );
+    }
+  });
+
+  it('withdraws the request if the target may lack a commit, unless the move was forced without a login', async () => {
+    for (const withoutLogin of [false, true]) {
+      const { handover, postgres, did, log } = on('pg01');
+      postgres.shutDown = async (_limit, _signal, successor) => {
+        await successor?.giveUp?.(new Error('the commit hangs'));
+        return true;
+      };
+      await handover.request('pg02', 'a', 700, never, withoutLogin);
+      await handover.shutDown(never);
+      assert.equal(did.includes('withdraw a'), !withoutLogin);
+      assert.deepEqual(
+        log.lines.map((line) => [line.level, line['error']]),
+        [withoutLogin ? ['info', undefined] : ['warn', 'the commit hangs']],
       );
     }
   });

@@ -14,7 +14,7 @@ export interface HandoverOptions {
   readonly member: string;
   readonly shared: Pick<SharedState, 'trusted' | 'move' | 'isClaimed' | 'upstream'>;
   readonly postgres: OldPrimary;
-  readonly coordination: Pick<CoordinationStore, 'requestMove'>;
+  readonly coordination: Pick<CoordinationStore, 'requestMove' | 'withdrawMoves'>;
   /** Delays what follows the shutdown, including the restart. */
   readonly giveWay?: (signal: AbortSignal) => Promise<void>;
   /** Called when `due` has become true. */
@@ -28,7 +28,7 @@ export interface HandoverOptions {
  */
 const OWN_REQUEST_VALID = { unseen: 1_000, seen: 5_000 } satisfies Record<string, Milliseconds>;
 
-type Due = Pick<MoveRequest, 'id' | 'to'> & { readonly handover: Milliseconds };
+type Due = Pick<MoveRequest, 'id' | 'to'> & { readonly handover: Milliseconds; readonly withoutLogin?: boolean };
 
 /**
  * Requests a planned switchover, and plays the part of the old primary in it: see "A planned switchover" in
@@ -39,7 +39,7 @@ export class Handover {
   /** The last request that this process has written while it was the primary. */
   #own: (Due & { readonly at: Milliseconds }) | undefined;
   /** The last shutdown for a switchover. `isClean` is undefined while it lasts. */
-  #last: { readonly id: string; readonly timeline: number | undefined; isClean?: boolean } | undefined;
+  #last: { readonly id: string; readonly timeline: number | undefined; isClean?: boolean; isGivenUp?: boolean } | undefined;
 
   constructor(options: HandoverOptions) {
     this.#options = options;
@@ -73,7 +73,7 @@ export class Handover {
     await coordination.requestMove({ id, from, timeline, to, handover }, signal, drained);
     // A late request can name the member that has already become the primary.
     if (from !== member || to === member) return;
-    this.#own = { id, to, handover, at };
+    this.#own = { id, to, handover, withoutLogin, at };
     onDue();
   }
 
@@ -113,7 +113,7 @@ export class Handover {
     const { shared, postgres, log } = this.#options;
     const { due } = this;
     if (due === undefined) return;
-    const { id, to, handover } = due;
+    const { id, to, handover, withoutLogin } = due;
     const began = monotonic();
     this.#last = { id, timeline: shared.trusted?.timeline };
     const last = this.#last;
@@ -122,11 +122,17 @@ export class Handover {
       ended = monotonic();
       await this.#options.giveWay?.(signal);
     };
+    const giveUp = async (cause: unknown): Promise<void> => {
+      last.isGivenUp = true;
+      await this.#giveUp(due, cause, signal);
+    };
     try {
-      last.isClean = await postgres.shutDown(handover, signal, giveWay);
+      const successor = { name: to, giveWay, giveUp: withoutLogin === true ? undefined : giveUp };
+      last.isClean = await postgres.shutDown(handover, signal, successor);
     } finally {
       last.isClean ??= false;
     }
+    if (last.isGivenUp === true) return;
     const fields = {
       switchover: id,
       to,
@@ -134,11 +140,25 @@ export class Handover {
       ...(postgres.lastCut && { cut_during: postgres.lastCut.during }),
       elapsed_ms: Math.round((ended ?? monotonic()) - began),
     };
-    const late = `PostgreSQL did not shut down within ${formatDuration(handover)} (handover-timeout), so pgcm has stopped it immediately. No commit is lost, but it may need a repair`;
+    const late = `PostgreSQL did not shut down within ${formatDuration(handover)} (handover-timeout), so pgcm has stopped it immediately. ${withoutLogin === true ? 'Asynchronous commits may be lost, and' : 'No commit is lost, but'} it may need a repair`;
     if (last.isClean)
       log.info(events.nativeHandedOver, fields, `PostgreSQL has shut down for the switchover to ${to}`);
     else log.warn(events.nativeHandedOver, fields, late);
     if (ended === undefined) await giveWay();
+  }
+
+  /** The target stops waiting for the shutdown a moment later. Without the request, it cannot confirm its promotion. */
+  async #giveUp({ id, to, handover }: Due, cause: unknown, signal: AbortSignal): Promise<void> {
+    const { member, coordination, log } = this.#options;
+    const outcome = await coordination.withdrawMoves(id, signal).then(
+      () => 'so it has cancelled the switchover',
+      (error: unknown) => `and could not cancel the switchover either (${describeError(error)})`,
+    );
+    log.warn(
+      events.nativeHandedOver,
+      { switchover: id, to, clean: false, error: describeError(cause) },
+      `${member} could not send its last commits to ${to} within ${formatDuration(handover)} (handover-timeout), ${outcome}. To see why, run: pgcm status`,
+    );
   }
 
   /** Whether this primary is being shut down for a switchover, so that its loss is no news. */

@@ -69,6 +69,14 @@ export interface Senders {
   readonly copied: readonly DataProcess[];
 }
 
+export interface ShutdownHooks {
+  /** Begins the shutdown, in place of the signal for a fast one. It must end within the limit. */
+  readonly begin?: ((postmaster: number) => Promise<void>) | undefined;
+  readonly giveWay?: (() => Promise<void>) | undefined;
+  /** Called if PostgreSQL still runs at the limit. The immediate shutdown waits for it. */
+  readonly onLate?: () => Promise<void>;
+}
+
 /**
  * Stops a primary for a handover. See `OldPrimary.shutDown`.
  * @param senders PostgreSQL writes the shutdown checkpoint only after each walsender has sent what it has, so one
@@ -79,25 +87,26 @@ export async function stopWithin(
   limit: Milliseconds,
   senders: Senders,
   signal: AbortSignal,
-  {
-    giveWay,
-    onLate,
-  }: { readonly giveWay?: (() => Promise<void>) | undefined; readonly onLate?: () => void } = {},
+  { begin, giveWay, onLate }: ShutdownHooks = {},
 ): Promise<boolean> {
   const { dataDirectory, binDir, local } = options;
   const postmaster = await findPostmaster(dataDirectory);
   if (postmaster !== undefined) {
-    sendSignal(postmaster.pid, 'SIGINT');
-    const end = monotonic() + limit;
+    const began = monotonic();
+    const end = began + limit;
+    if (begin === undefined) sendSignal(postmaster.pid, 'SIGINT');
+    else await begin(postmaster.pid);
     // The target does not wait for this function, so frequent looks would only take CPU time from the shutdown.
     const every = senders.copied.length > 0 ? POLL_INTERVAL : SIGNAL_INTERVAL;
-    await untilGone(postmaster, limit / 4, signal, () => terminate(senders.copied), every);
+    await untilGone(postmaster, began + limit / 4 - monotonic(), signal, () => terminate(senders.copied), every);
+    // A smart shutdown can wait for more than sessions, such as an exclusive backup of PostgreSQL 14.
+    if (isAlive(postmaster)) sendSignal(postmaster.pid, 'SIGINT');
     // After a SIGTERM, a walsender sends an error message. If its socket is full, only another SIGTERM ends that.
     while (isAlive(postmaster) && monotonic() < end) {
       terminate(senders.others);
       await untilGone(postmaster, Math.min(SIGNAL_INTERVAL, end - monotonic()), signal, undefined, every);
     }
-    if (isAlive(postmaster)) onLate?.();
+    if (isAlive(postmaster)) await onLate?.();
     // A postmaster that was killed leaves this file, and children that must be killed at once.
     if ((await ifExists(stat(join(dataDirectory, 'postmaster.pid')))) === undefined) await giveWay?.();
   }

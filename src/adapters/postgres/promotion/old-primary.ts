@@ -2,22 +2,25 @@ import { constants, setPriority } from 'node:os';
 import { z } from 'zod';
 import type { CutShutdown } from '../../../domain/cluster/preparation.js';
 import { slotOf } from '../../../domain/replication/entitlement.js';
-import type { OldPrimary, Upstream } from '../../../domain/server.js';
+import type { OldPrimary, Successor, Upstream } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
-import { abortError, sleep } from '../../../util/time/deadline.js';
+import { abortError, runWithDeadline, sleep } from '../../../util/time/deadline.js';
 import { textOf } from '../client/connection.js';
 import { KeptConnection } from '../client/kept-connection.js';
 import { IS_COPIED } from '../client/slot-conditions.js';
 import type { ServerOptions } from '../options.js';
 import { askMember } from '../wal/primary-wal.js';
-import { findProcess, isAlive, type DataProcess } from '../process/processes.js';
+import { endClients } from '../process/end-clients.js';
+import { findProcess, isAlive, sendSignal, type DataProcess } from '../process/processes.js';
 import { quoteText } from '../settings/settings.js';
-import { stopWithin, type Senders } from '../process/stop.js';
+import { stop, stopWithin, type Senders } from '../process/stop.js';
 import { ShutdownWatch } from './shutdown-watch.js';
 
 /** Writes WAL, but changes no table. A commit without WAL would neither be flushed nor wait for a standby. */
 const MESSAGE = `pg_logical_emit_message(true, 'pgcm', 'switchover')`;
+
+const SYNCHRONOUS = `set_config('synchronous_commit', 'on', true)`;
 
 /** A replay delay of this length is accepted at once. A standby that never gets so close may need up to the second. */
 const CLOSE = { min: 100, max: 1_000 } satisfies Record<string, Milliseconds>;
@@ -73,13 +76,12 @@ export class LocalOldPrimary implements OldPrimary {
   }
 
   async drain(target: string, signal: AbortSignal, primary?: Upstream): Promise<void> {
-    const synchronous = `set_config('synchronous_commit', 'on', true)`;
     if (primary !== undefined) {
-      await askMember(this.#options, primary, z.object({}), signal, { synchronous, position: MESSAGE });
+      await askMember(this.#options, primary, z.object({}), signal, { synchronous: SYNCHRONOUS, position: MESSAGE });
       return;
     }
     const [row] = await this.#connection.query(
-      `SELECT ${synchronous}, ${MESSAGE},
+      `SELECT ${SYNCHRONOUS}, ${MESSAGE},
               ARRAY(SELECT pid FROM pg_stat_get_wal_senders() WHERE pid <> ${senderOf(target)}) AS others,
               ARRAY(SELECT active_pid FROM pg_replication_slots s WHERE active AND ${IS_COPIED}) AS copied,
               ARRAY(SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'archiver') AS archivers,
@@ -94,19 +96,60 @@ export class LocalOldPrimary implements OldPrimary {
     this.#checkpointer = processesIn(row?.['checkpointers'])[0]?.pid;
   }
 
-  async shutDown(limit: Milliseconds, signal: AbortSignal, giveWay?: () => Promise<void>): Promise<boolean> {
+  async shutDown(limit: Milliseconds, signal: AbortSignal, successor?: Successor): Promise<boolean> {
     const senders = this.#senders;
     this.#senders = NO_SENDERS;
     this.#onStop();
     for (const archiver of this.#archivers.filter(isAlive)) yieldProcessor(archiver);
     const watch = new ShutdownWatch(this.#checkpointer, limit);
     this.#checkpointer = this.lastCut = undefined;
-    const onLate = (): void => watch.noteCut();
-    const isClean = await stopWithin(this.#options, limit, senders, signal, { giveWay, onLate }).finally(() =>
-      watch.end(),
-    );
+    let failure: { readonly cause: unknown } | undefined;
+    const begin =
+      successor &&
+      (async (postmaster: number): Promise<void> => {
+        const send = (on: AbortSignal): Promise<void> => this.#sendLastCommits(successor.name, postmaster, limit, on);
+        await runWithDeadline('the last commit', limit, signal, send).catch((cause: unknown) => {
+          failure = { cause };
+          sendSignal(postmaster, 'SIGINT');
+        });
+        this.#connection.close();
+      });
+    const onLate = async (): Promise<void> => {
+      if (failure === undefined || successor?.giveUp === undefined) return watch.noteCut();
+      await successor.giveUp(failure.cause);
+      // Only the shutdown checkpoint can still flush these commits.
+      await stop(this.#options, 'fast', signal);
+    };
+    const hooks = { begin, onLate, giveWay: successor?.giveWay };
+    const isClean = await stopWithin(this.#options, limit, senders, signal, hooks).finally(() => watch.end());
     if (!isClean) this.lastCut = watch.cut;
     return isClean;
+  }
+
+  /**
+   * Clients that bypass PgBouncer go on after `drain`, and their asynchronous commits stay in the WAL buffers. So this
+   * ends their sessions, and then drains again, unless the target has all WAL.
+   */
+  async #sendLastCommits(target: string, postmaster: number, limit: Milliseconds, signal: AbortSignal): Promise<void> {
+    const connection = this.#connection;
+    if (connection.backend === undefined) await connection.query('SELECT', signal, limit / 2);
+    const { dataDirectory } = this.#options;
+    const spared = connection.backend ?? 0;
+    const stuck = await endClients({ dataDirectory, postmaster, spared, limit: limit / 2 }, signal);
+    // They stay frozen until the immediate shutdown, so that they acknowledge nothing after the last commit.
+    for (const pid of stuck) sendSignal(pid, 'SIGSTOP');
+    try {
+      await connection.query(
+        `SELECT ${SYNCHRONOUS}, ${MESSAGE} WHERE NOT EXISTS (
+           SELECT FROM pg_stat_get_wal_senders()
+           WHERE pid = ${senderOf(target)} AND flush_lsn >= pg_current_wal_insert_lsn())`,
+        signal,
+        limit,
+      );
+    } catch (error) {
+      for (const pid of stuck) sendSignal(pid, 'SIGCONT');
+      throw error;
+    }
   }
 }
 

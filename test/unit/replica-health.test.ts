@@ -120,31 +120,31 @@ describe('readers, while the replay of all standbys lags,', () => {
       .replicas.map(({ name }) => name)
       .join();
 
-  it('keep the one that lags least, unless they may use the primary', () => {
-    assert.equal(readers(behind(64), behind(32)), 'pg03');
-    assert.equal(readers(behind(32), behind(32)), 'pg02,pg03');
+  it('get none of them, or else the primary', () => {
+    assert.equal(readers(behind(64), behind(32)), '');
     assert.equal(readers(behind(64), behind(32), 'primary'), 'pg01');
     assert.equal(readers({}, behind(32)), 'pg02');
   });
 
-  it('keep it while its lag is unknown, or its pgcm restarts', () => {
+  it('get none while its lag is unknown, or its pgcm restarts', () => {
     readers(behind(64), behind(32));
     const silent = { lag: undefined, syncState: 'unknown' } as const;
-    assert.equal(readers(silent, silent), 'pg03');
-    assert.equal(readers({ up: false }, behind(32, { role: 'unknown', up: false })), 'pg03');
+    assert.equal(readers(silent, silent), '');
+    assert.equal(readers({ up: false }, behind(32, { role: 'unknown', up: false })), '');
   });
 
-  it('leave one that is about to stop, if there is another', () => {
-    assert.equal(readers(behind(64), { draining: true }), 'pg02');
-    assert.equal(readers({ up: false }, behind(32, { draining: true })), 'pg03');
+  it('stay on a standby without lag that is about to stop, or whose pgcm restarts', () => {
+    assert.equal(readers(behind(64), { draining: true }), 'pg03');
+    assert.equal(readers(behind(64), { role: 'unknown', up: false }), 'pg03');
+    assert.equal(readers({ up: false }, behind(32, { draining: true })), '');
   });
 
   it('get none that is closed, or does not receive its WAL', () => {
-    assert.equal(readers({ lag: 2 * MAX }, behind(32, { role: 'unknown', closed: true })), '');
+    assert.equal(readers({ lag: 2 * MAX }, { role: 'unknown', up: false, closed: true }), '');
   });
 
-  it('are also served by a template that uses Healthy or Sync', () => {
+  it('get none from a template that uses Healthy or Sync either', () => {
     const { standbys, sync } = view(behind(64), behind(32));
-    assert.deepEqual([sync?.name, ...standbys.map(({ healthy }) => healthy)], ['pg02', false, true]);
+    assert.deepEqual([sync?.name, ...standbys.map(({ healthy }) => healthy)], [undefined, false, false]);
   });
 });

@@ -102,9 +102,8 @@ export const pgbouncerOptions = {
     default: 'none',
     commands: ['proxy', 'show-uri'],
     explain:
-      'What the template variable Replicas contains while no standby is healthy. With "none", Replicas has the ' +
-      'standby whose replay lags least, among those that receive WAL in time. Without one, it is empty. ' +
-      'With "primary", Replicas contains the primary. ' +
+      'What the template variable Replicas contains while no standby is healthy. With "none", Replicas is ' +
+      'empty, and the template decides what happens. With "primary", Replicas contains the primary. ' +
       'The read-only endpoint follows Replicas. pgcm init chooses "primary" for the hosts of a new cluster.',
   }),
   'pgbouncer-timeout': option({

@@ -1,15 +1,8 @@
 import { replayLagOf, type PublishedMember, type PublishedTopology } from '../cluster/published-topology.js';
 import type { Milliseconds } from '../time.js';
 
-/** The latest decision of `nextHealth` about one standby. Healthy standbys serve the read-only clients. */
-export interface StandbyHealth extends Judgement {
-  /** The same decision, by the WAL that it has received. If only this is healthy, the standby is a last resort. */
-  readonly receipt: Judgement;
-  /** The last known lag of its replay. */
-  readonly replayLag: number | undefined;
-}
-
-interface Judgement {
+/** The latest decision of `nextHealth` about one standby. Only a healthy standby may serve read-only clients. */
+export interface StandbyHealth {
   readonly address: string;
   readonly healthy: boolean;
   /**
@@ -45,25 +38,23 @@ export function nextHealth(
     const known = before.get(member.name);
     const prior = known?.address === member.address ? known : undefined;
     const lag = replayLagOf(member, timeline);
-    const common = { isLost: primary.state === 'lost', maxLag, now };
-    const receipt = judge(member, { ...common, lag: member.lag, prior: prior?.receipt });
-    const replay = judge(member, { ...common, lag, prior });
-    return [member.name, { ...replay, receipt, replayLag: lag ?? prior?.replayLag }];
+    return [member.name, judge(member, { lag, prior, isLost: primary.state === 'lost', maxLag, now })];
   });
   return new Map(judged);
 }
 
 interface Circumstances {
+  /** The lag of the replay. */
   readonly lag: number | undefined;
-  readonly prior: Judgement | undefined;
+  readonly prior: StandbyHealth | undefined;
   readonly isLost: boolean;
   readonly maxLag: number;
   readonly now: Milliseconds;
 }
 
-function judge(member: PublishedMember, { lag, prior, isLost, maxLag, now }: Circumstances): Judgement {
+function judge(member: PublishedMember, { lag, prior, isLost, maxLag, now }: Circumstances): StandbyHealth {
   const { address } = member;
-  const state = (healthy: boolean, silentSince?: Milliseconds): Judgement => ({
+  const state = (healthy: boolean, silentSince?: Milliseconds): StandbyHealth => ({
     address,
     healthy,
     silentSince,

@@ -1,7 +1,7 @@
 import { parseAddress, quote, type Address } from '../address.js';
 import { PgcmError } from '../errors.js';
 import type { ReplicaHealth } from '../replication/replica-health.js';
-import type { PublishedMember, PublishedTopology } from '../cluster/published-topology.js';
+import { replayLagOf, type PublishedMember, type PublishedTopology } from '../cluster/published-topology.js';
 import type { Milliseconds } from '../time.js';
 import type { Detour } from '../operations/import.js';
 
@@ -37,8 +37,8 @@ export interface RouteView {
   readonly standbys: readonly ViewedMember[];
   /**
    * The members to which read-only clients may be sent. If no standby is healthy and the option replica-fallback is
-   * "primary", this list contains the primary. A standby that is about to be stopped or promoted, whose replay lags,
-   * or whose pgcm is down, is listed only if readers have nowhere else to go.
+   * "primary", this list contains the primary. A standby that is about to be stopped or promoted, or whose pgcm is
+   * down, is listed only if readers have nowhere else to go.
    */
   readonly replicas: readonly ViewedMember[];
   /** All members with a known address, except the excluded members (see `refused`). */
@@ -92,31 +92,20 @@ export function routeView(
   const where = (holds: (member: PublishedMember) => boolean): readonly ViewedMember[] =>
     members.filter(({ name }) => topology?.members.some((one) => one.name === name && holds(one)));
   const draining = where((member) => member.draining === true);
-  const stays = (member: ViewedMember): boolean => !draining.includes(member);
-  const receiving =
-    fallback === 'none' ? standbys.filter(({ name }) => health.get(name)?.receipt.healthy) : [];
   const choices = [
-    healthy.filter(stays),
+    healthy.filter((member) => !draining.includes(member)),
     fallback === 'primary' ? [primary] : [],
-    leastBehind(receiving.filter(stays), health),
     healthy,
-    leastBehind(receiving, health),
-    leastBehind(
-      where(streamsWithoutPgcm).filter((member) => member !== primary),
-      health,
+    where((member) => streamsWithoutPgcm(member, topology?.timeline ?? 0)).filter(
+      (member) => member !== primary,
     ),
   ];
-  const replicas = choices.find(({ length }) => length > 0) ?? [];
-  const sync = [...healthy, ...receiving].find(({ syncState }) => syncState === 'sync');
-  // A template may choose the servers of its readers by this flag.
-  const shown = (member: ViewedMember): ViewedMember =>
-    replicas.includes(member) && receiving.includes(member) ? { ...member, healthy: true } : member;
   return {
     host,
-    sync: sync && shown(sync),
-    standbys: standbys.map(shown),
-    replicas: replicas.map(shown),
-    members: members.map(shown),
+    sync: healthy.find(({ syncState }) => syncState === 'sync'),
+    standbys,
+    replicas: choices.find(({ length }) => length > 0) ?? [],
+    members,
     cluster: topology && {
       systemIdentifier: topology.systemIdentifier,
       timeline: topology.timeline,
@@ -127,16 +116,10 @@ export function routeView(
   };
 }
 
-/** The members whose replay lags least. Lags are rounded, so similar ones share the readers. */
-function leastBehind(members: readonly ViewedMember[], health: ReplicaHealth): readonly ViewedMember[] {
-  const lagOf = ({ name }: ViewedMember): number => health.get(name)?.replayLag ?? Infinity;
-  const least = Math.min(...members.map(lagOf));
-  return members.filter((member) => lagOf(member) === least);
-}
-
-/** True while pgcm is being restarted on a standby: its role is unknown, but the primary still sends it all WAL. */
-function streamsWithoutPgcm({ role, up, lag, closed }: PublishedMember): boolean {
-  return role === 'unknown' && !up && lag === 0 && closed !== true;
+/** True while pgcm is being restarted on a standby: its role is unknown, but it still replays all WAL. */
+function streamsWithoutPgcm(member: PublishedMember, timeline: number): boolean {
+  const { role, up, closed } = member;
+  return role === 'unknown' && !up && replayLagOf(member, timeline) === 0 && closed !== true;
 }
 
 /** @throws PgcmError with the code `bad-address` if the name or address is not safe to write to a configuration file */

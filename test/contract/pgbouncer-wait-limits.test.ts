@@ -82,6 +82,26 @@ for (const version of ['new', 'old'] as const) {
       }
     });
 
+    it('a statement that has waited for an upgrade gets its whole query_timeout afterwards', async (t) => {
+      const server = await start(t, 'query_timeout = 10');
+      const [outage, stop] = [new Outage(() => [server.bouncer], new FakeLog()), new AbortController()];
+      const running = outage.run(stop.signal);
+      const client = await server.connect('app');
+      try {
+        await server.console('PAUSE');
+        outage.isOn.set(true);
+        const work = client.query('SELECT pg_sleep(7)');
+        await delay(5_000);
+        await server.console('RESUME');
+        outage.isOn.set(false);
+        await work;
+        await eventually(async () => (await server.bouncer.setting('query_timeout', never)) === '10');
+      } finally {
+        stop.abort();
+        await Promise.all([running, client.end()]);
+      }
+    });
+
     it('an upgrade lifts them all, and they are still named with their usual values', async (t) => {
       const server = await start(t);
       const known = await server.bouncer.settings(never);

@@ -8,7 +8,7 @@ import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
-useVirtualTime();
+useVirtualTime({ limit: 300_000 });
 
 it("PgBouncer's limits for a wait are lifted during an upgrade, also after a RELOAD, and then return", async () => {
   const [bouncer, stop, { signal }] = [new FakeBouncer(), new AbortController(), new AbortController()];
@@ -64,20 +64,30 @@ describe("PgBouncer's limit for a wait", () => {
     assert.deepEqual([await limitAfter(400), await limitAfter(200)], ['120', '0']);
   });
 
-  it('returns only after the waiting clients have had time to be served', async () => {
+  it('returns only after the waiting clients have had its whole length', async () => {
     await sleep(5_000, never);
     outage.isOn.set(false);
-    assert.deepEqual([await limitAfter(4_900), await limitAfter(200)], ['0', '120']);
+    assert.deepEqual([await limitAfter(59_900), await bouncer.setting('client_login_timeout', never)], ['0', '0']);
+    assert.deepEqual([await limitAfter(2_200), await bouncer.setting('client_login_timeout', never)], ['0', '60']);
+    assert.deepEqual([await limitAfter(57_800), await limitAfter(2_200)], ['0', '120']);
     await bouncer.reload(never);
     assert.equal(await limitAfter(1), '120');
     assert.equal(bouncer.commands.filter((command) => command.startsWith('SET')).length, 4);
+  });
+
+  it('can be lowered for the loss of the new primary meanwhile', async () => {
+    await sleep(600, never);
+    outage.isOn.set(false);
+    await sleep(6_000, never);
+    await bouncer.overrides.declare('overdue-clients', { query_wait_timeout: '0.5' }, never);
+    assert.equal(await limitAfter(3_000), '0.5');
   });
 
   it('returns although the first SET fails', async () => {
     assert.equal(await limitAfter(600), '0');
     bouncer.freeze();
     outage.isOn.set(false);
-    await sleep(8_000, never);
+    await sleep(128_000, never);
     bouncer.thaw();
     assert.equal(await limitAfter(6_000), '120');
   });

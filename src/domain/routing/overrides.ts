@@ -12,6 +12,7 @@ export const overrideOwners = [
   'overdue-clients',
   'refused-logins',
   'pool-keeper',
+  'after-outage',
 ] as const;
 
 export type OverrideOwner = (typeof overrideOwners)[number];
@@ -33,6 +34,8 @@ export interface Overrides {
   withdraw(owner: OverrideOwner, signal: AbortSignal): Promise<void>;
   /** `pending` means that the owner's last call has not succeeded yet. */
   stateOf(owner: OverrideOwner): 'none' | 'pending' | 'declared';
+  /** All settings, as they would be without any wish. */
+  read(signal: AbortSignal): Promise<{ readonly usual: ReadonlyMap<string, string> }>;
   /** Brings PgBouncer in line with the wishes. Sends no command if nothing is declared or pending. */
   reconcile(signal: AbortSignal): Promise<void>;
 }

@@ -1,22 +1,26 @@
 import type { Bouncer } from '../../domain/routing/bouncer.js';
+import type { Wishes } from '../../domain/routing/overrides.js';
 import { waitSettings } from '../../domain/routing/wait-limits.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline, sleep } from '../../util/time/deadline.js';
 import { Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 
 /** 0 means never. A setting that this PgBouncer lacks is left out. */
-const NO_LIMITS = Object.fromEntries(waitSettings.map((name) => [name, '0']));
+const lifted = (names: readonly string[]): Wishes => Object.fromEntries(names.map((name) => [name, '0']));
+
+const OWNERS = ['outage', 'after-outage'] as const;
 
 /** Somebody else's RELOAD brings the old values back. */
 const INTERVAL: Milliseconds = 2_000;
 
 const FIRST_DELAY: Milliseconds = 500;
 
-/** The clients that have waited must be served before the limits apply again. */
+/** For this long after the pause, no other owner may lower a limit either. */
 const AFTERWARDS: Milliseconds = 5_000;
 
 const TIMEOUT: Milliseconds = 2_000;
@@ -42,27 +46,25 @@ export class Outage implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
+    const goesOn = (isOn: boolean): boolean => this.isOn.value === isOn && !signal.aborted;
     while (!signal.aborted) {
-      // Limits that could not be restored are tried again.
-      if (!this.isOn.value && !this.#isLifted) await this.isOn.changed(undefined, signal);
+      if (!this.isOn.value) await this.isOn.changed(undefined, signal);
       // Beside the PAUSE, each command would need a login of its own, and that would delay the pause.
       await sleep(FIRST_DELAY, signal);
-      while (this.isOn.value && !(signal as { aborted: boolean }).aborted) {
-        await this.#onAll(({ overrides }, on) => overrides.declare('outage', NO_LIMITS, on));
+      while (goesOn(true)) {
+        await this.#onAll(({ overrides }, on) => overrides.declare('outage', lifted(waitSettings), on));
         await this.isOn.changed(INTERVAL, signal);
       }
-      if (this.#isLifted && !this.isOn.value) await this.isOn.changed(AFTERWARDS, signal);
-      if (!this.isOn.value) await this.#restore();
+      const ended = monotonic();
+      // Limits that could not be restored are tried again.
+      for (let delay = AFTERWARDS; goesOn(false) && this.#bouncers().some(isLifted); delay = INTERVAL) {
+        await this.isOn.changed(delay, signal);
+        if (goesOn(false)) await this.#onAll((bouncer, on) => restoreLimits(bouncer, monotonic() - ended, on));
+      }
     }
-    await this.#restore();
-  }
-
-  get #isLifted(): boolean {
-    return this.#bouncers().some(({ overrides }) => overrides.stateOf('outage') !== 'none');
-  }
-
-  #restore(): Promise<void> {
-    return this.#onAll(({ overrides }, signal) => overrides.withdraw('outage', signal));
+    await this.#onAll(async ({ overrides }, on) => {
+      for (const owner of OWNERS) await overrides.withdraw(owner, on);
+    });
   }
 
   async #onAll(work: (bouncer: Bouncer, signal: AbortSignal) => Promise<void>): Promise<void> {
@@ -77,4 +79,21 @@ export class Outage implements Service {
     };
     await Promise.all(this.#bouncers().map(onOne));
   }
+}
+
+function isLifted({ overrides }: Bouncer): boolean {
+  return OWNERS.some((owner) => overrides.stateOf(owner) !== 'none');
+}
+
+/**
+ * PgBouncer counts the pause towards the limits of each statement that has waited in it. So a limit returns only when
+ * its own length has passed since the pause. It cannot have expired for a later statement by then.
+ */
+async function restoreLimits(bouncer: Bouncer, sincePause: Milliseconds, signal: AbortSignal): Promise<void> {
+  if (!isLifted(bouncer)) return;
+  const { overrides } = bouncer;
+  const { usual } = await overrides.read(signal);
+  const longer = waitSettings.filter((name) => Number(usual.get(name)) * 1_000 > sincePause);
+  await overrides.declare('after-outage', lifted(longer), signal);
+  await overrides.withdraw('outage', signal);
 }

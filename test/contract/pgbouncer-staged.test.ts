@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, it, mock } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { StagedFile } from '../../src/adapters/pgbouncer/loading/staged-file.js';
 import { FakeLog } from '../fakes/log.js';
-import { eventually } from '../support/eventually.js';
+import { eventually, stays } from '../support/eventually.js';
 import { startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';
 import { serverIdentity } from './server-process.js';
 import { WaitingClients } from '../../src/util/tasks/waiting-clients.js';
@@ -20,6 +20,7 @@ for (const version of ['old', 'new'] as const) {
     let running: Promise<void>;
     let disk: 'works' | 'hangs' | 'fails';
     let waitingClients: WaitingClients;
+    let lost: readonly { id: string; address: string }[];
 
     beforeEach(async () => {
       server = await startPgBouncer({ version, databases: 'app = host=127.0.0.1' });
@@ -30,7 +31,9 @@ for (const version of ['old', 'new'] as const) {
         timeout: 5_000,
         log: new FakeLog(),
         waitingClients,
+        lostHosts: () => lost,
       });
+      lost = [];
       stop = new AbortController();
       running = file.run(stop.signal);
       disk = 'works';
@@ -85,6 +88,22 @@ for (const version of ['old', 'new'] as const) {
       assert.equal(isSaved(), false);
       await routing;
       await eventually(isSaved);
+    });
+
+    it('takes effect only after it is saved, if it leaves a host that a recovery has declared lost', async () => {
+      lost = [{ id: 'a', address: '127.0.0.1' }];
+      await routeTo('127.0.0.1');
+      await file.untilSaved(stop.signal);
+      disk = 'hangs';
+      const routing = routeTo('127.0.0.2');
+      await stays(async () => (await host()) === '127.0.0.1', 300);
+      disk = 'works';
+      await routing;
+      assert.match(readFileSync(server.iniFile, 'utf8'), /host=127.0.0.2/);
+      // A new host may have the address of the lost one.
+      disk = 'hangs';
+      await routeTo('127.0.0.1');
+      await routeTo('127.0.0.3');
     });
 
     it('goes through the disk if PgBouncer cannot read the copy', { skip: !serverIdentity() }, async () => {

@@ -34,7 +34,7 @@ import { isRestarting, runtimeFolder } from './runtime.js';
 import { stagedFiles } from './staging.js';
 import { installedNotices } from '../../operations/recovery/installed.js';
 import { places } from '../../setup/places.js';
-import { proxyRecoveryWatch } from './recovery.js';
+import { lostHostsOf, proxyRecoveryWatch } from './recovery.js';
 import { version } from '../../util/version.js';
 import { proxyTrials } from '../trials.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
@@ -54,7 +54,13 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
   const bouncers = bouncersOf(config, { delaysPackets: config['delay-packets'], log });
   const abilities = new BouncerAbilities(bouncers);
   const waitingClients = new WaitingClients();
-  const staged = stagedFiles({ timeout: config['pgbouncer-timeout'], log, waitingClients });
+  const notices = isOwnEtcd(config) ? await installedNotices(log, places.proxyState) : undefined;
+  const staged = stagedFiles({
+    timeout: config['pgbouncer-timeout'],
+    log,
+    waitingClients,
+    lostHosts: () => lostHostsOf(notices?.latest.value),
+  });
   const writer = staged.add(config['pgbouncer-config-file'], bouncers);
   // Only the PgBouncers of `pgcm init` and `pgcm join` can have such a copy.
   const siteCopy =
@@ -68,7 +74,6 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
   );
   await abilities.look(signal);
   const etcdTls = await certificates('etcd', config, log);
-  const notices = isOwnEtcd(config) ? await installedNotices(log, places.proxyState) : undefined;
   const etcd = await openEtcd(config, log, etcdTls, notices);
   const vitals = new Vitals();
   const running = await version(signal);

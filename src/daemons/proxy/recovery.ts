@@ -1,4 +1,6 @@
 import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
+import { isRecent, type RecoveryNotice } from '../../domain/replication/recovery.js';
+import type { Staging } from '../../adapters/pgbouncer/loading/staged-file.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { ClusterRecoveryWatch, type Peer } from '../../operations/recovery/recovery-watch.js';
 import type { Notices } from '../../operations/recovery/notices.js';
@@ -8,6 +10,11 @@ import { places, ports } from '../../setup/places.js';
 import type { Pem } from '../../util/crypto/certificates.js';
 import type { Latest } from '../../util/tasks/latest.js';
 import { ANSWER_LIMIT, exchanger, hears, hostOf, isOpen } from '../recovery-contact.js';
+
+export function lostHostsOf(notice: RecoveryNotice | undefined): ReturnType<Required<Staging>['lostHosts']> {
+  if (notice === undefined || !isRecent(notice, Date.now())) return [];
+  return notice.lost.map(({ host, api }) => ({ id: host, address: hostOf(api) }));
+}
 
 /** A proxy asks a member's etcd instead of its API, which could not take the calls of a thousand proxies. */
 export function proxyRecoveryWatch(

@@ -12,6 +12,7 @@ import type { Service } from '../../../util/tasks/service-group.js';
 import { WakeUp } from '../../../util/tasks/wake-up.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { writeConfigFile } from '../../templates/replace-file.js';
+import { leadsTo } from '../ini.js';
 import { BriefRead } from './brief-read.js';
 import type { IniWriter } from './ini-writer.js';
 import type { ConfigLoader, ConfigSource } from './config-loader.js';
@@ -24,6 +25,15 @@ export interface Staging {
   readonly timeout: Limit;
   readonly log: Log;
   readonly waitingClients?: WaitingClients;
+  /** The hosts that `pgcm recover` has declared lost. If they return, they may accept commits as a cluster of their own. */
+  readonly lostHosts?: () => readonly { readonly id: string; readonly address: string }[];
+}
+
+interface Unsaved {
+  readonly text: string;
+  readonly copy: string | undefined;
+  /** The IDs of the lost hosts to which the file may still lead, and this text does not. */
+  readonly leaves: readonly string[];
 }
 
 const RETRY_INTERVAL: Milliseconds = 1_000;
@@ -33,6 +43,9 @@ const never = new AbortController().signal;
 /**
  * A configuration file of PgBouncer that changes without waiting for the disk. Each new text goes into a copy in memory,
  * which PgBouncer loads. The file itself is saved afterwards, however long that takes.
+ *
+ * A text that leaves a lost host gets no copy, so the RELOAD waits for the disk. Otherwise a power loss would send clients
+ * that have used the recovered cluster back to the old one.
  */
 export class StagedFile implements Service, ConfigSource, IniWriter {
   readonly name: string;
@@ -44,7 +57,8 @@ export class StagedFile implements Service, ConfigSource, IniWriter {
   readonly #due = new WakeUp();
   readonly #problems = new LogOnce();
   #text: string | undefined;
-  #unsaved: { readonly text: string; readonly copy: string | undefined } | undefined;
+  #unsaved: Unsaved | undefined;
+  readonly #left = new Set<string>();
   #saving: Promise<void> | undefined;
 
   constructor(path: string, loaders: readonly ConfigLoader[], staging: Staging) {
@@ -68,7 +82,10 @@ export class StagedFile implements Service, ConfigSource, IniWriter {
     const outcome = text === this.#text ? 'unchanged' : 'written';
     this.#text = text;
     // An unchanged text is saved again, because somebody may have edited the file.
-    if (this.#unsaved?.text !== text) this.#unsaved = { text, copy: this.#newCopy(text) };
+    if (this.#unsaved?.text !== text) {
+      const leaves = this.#leftBy(text);
+      this.#unsaved = { text, leaves, copy: leaves.length > 0 ? undefined : this.#newCopy(text) };
+    }
     this.#due.now();
     return Promise.resolve(outcome);
   }
@@ -100,6 +117,14 @@ export class StagedFile implements Service, ConfigSource, IniWriter {
     if (!isSettled || this.#unsaved !== undefined) await settle(AbortSignal.timeout(RETRY_INTERVAL));
   }
 
+  #leftBy(text: string): readonly string[] {
+    return (this.#staging.lostHosts?.() ?? []).flatMap(({ id, address }) => {
+      if (this.#left.has(id)) return [];
+      const { databases, otherwise } = leadsTo(text, address);
+      return databases.size > 0 || otherwise !== undefined ? [] : id;
+    });
+  }
+
   /**
    * PgBouncer runs as another user, and shares no group with pgcm. So the copy is protected by its random name, in a
    * folder that others cannot list. The calls are synchronous, because a disk that hangs may occupy all threads.
@@ -126,6 +151,7 @@ export class StagedFile implements Service, ConfigSource, IniWriter {
       const version = this.#unsaved;
       this.#saving ??= writeConfigFile(this.path, version.text, never)
         .then(() => {
+          for (const id of version.leaves) this.#left.add(id);
           if (this.#unsaved === version) this.#unsaved = undefined;
         })
         .finally(() => (this.#saving = undefined));

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { decisions } from '../../src/member/decide/decide.js';
-import { exploreHandover, handoverRules, type Handover, type HandoverRule } from './handover.js';
+import { broken, exploreHandover, handoverRules, type Handover, type HandoverRule } from './handover.js';
 import { told } from './told.js';
 
 test('a planned switchover loses no commit, needs no repair unless it is forced, and never leaves clients paused', () => {
@@ -13,18 +13,21 @@ test('a planned switchover loses no commit, needs no repair unless it is forced,
 
 describe('if one rule of the handover is missing, the model finds a problem', () => {
   const late = /after the clients had returned to the old one$/;
+  const direct = /a commit of a direct client is lost$/;
   const leads: Record<HandoverRule, RegExp> = {
     drain: /an acknowledged commit is lost$/,
-    last: /a commit of a direct client is lost$/,
-    giveUp: /a commit of a direct client is lost$/,
+    last: direct,
+    giveUp: direct,
     shutdown: /a member needs a repair$/,
     limit: /stuck$/,
     request: late,
     lock: late,
   };
   for (const [rule, expected] of Object.entries(leads) as [HandoverRule, RegExp][]) {
+    // The loss of a direct client's commit would hide what else a rule prevents.
+    const isForbidden = expected === direct ? broken : (state: Handover) => broken({ ...state, direct: 0 });
     test(`${rule}: ${handoverRules[rule]}`, () =>
-      assert.match(told(exploreHandover(rule).finding), expected));
+      assert.match(told(exploreHandover(rule, decisions, isForbidden).finding), expected));
   }
 });
 

@@ -60,7 +60,7 @@ function postgres({ clients, old, target, written, received, third }: Handover):
   const next = written + 1;
   return [
     [writes && clients !== 'paused' && clients !== 'moved', 'a client commits', { written: next, acknowledged: next }, 'may'],
-    [writes, 'a direct client commits', { written: next, direct: next }, 'may'],
+    [writes && clients === 'paused', 'a direct client commits', { written: next, direct: next }, 'may'],
     [writes, 'autovacuum writes', { written: next }, 'may'],
     [old === 'stopping', 'the shutdown checkpoint is written', { old: 'checkpointed', written: next }, 'may'],
     [sends && received < written && (target === 'standby' || target === 'claimed'), 'the target receives WAL', { received: received + 1 }],
@@ -121,7 +121,7 @@ function members(state: Handover, has: Has, table: readonly Decision[]): readonl
   ]; // oxfmt-ignore
 }
 
-function broken({
+export function broken({
   clients,
   target,
   isForced,

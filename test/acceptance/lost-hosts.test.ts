@@ -92,9 +92,8 @@ describe('hosts that return after pgcm recover', () => {
     await Promise.all(lost.map((name) => hosts.kill(name)));
     await hosts.check(survivor, `pgcm recover --lost ${lost.join()}`, patient);
     await untilWritten(hosts);
-    // The proxy saves a route only after its clients have logged in.
     const isSaved = `grep -qF '* = host=${readmeHosts[survivor]} ' /etc/pgbouncer/pgbouncer.ini`;
-    await hosts.check('app1', `until ${isSaved}; do sleep 0.1; done`, { timeoutMs: 10_000 });
+    await hosts.check('app1', isSaved);
     await block(hosts, survivor, 'add', [...lost, 'app1']);
     await hosts.kill('app1');
     await Promise.all(lost.map((name) => hosts.start(name)));

@@ -114,7 +114,7 @@ export class EndpointHost {
     );
     await siteCopy.look(this.#stop.signal);
     const config = await PgBouncerIni.open(
-      { ...files, siteCopy, writer: staged.add(iniFile, [bouncer]) },
+      { ...files, siteCopy, refusesStandbys: true, writer: staged.add(iniFile, [bouncer]) },
       this.#stop.signal,
     );
     const options = {

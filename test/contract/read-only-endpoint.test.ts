@@ -6,6 +6,7 @@ import type { PublishedTopology } from '../../src/domain/cluster/published-topol
 import { topologyOf } from '../fakes/topologies.js';
 import { eventually, stays } from '../support/eventually.js';
 import { EndpointHost } from './endpoint-host.js';
+import { askOnce, clientOf } from './postgres-client.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
 const ADDRESSES = ['127.0.0.1', '127.0.0.2', '127.0.0.3'] as const;
@@ -118,5 +119,41 @@ for (const version of ['old', 'new'] as const) {
       host.routes.put(SECOND);
       assert.equal(await waiting, SECOND);
     });
+  });
+}
+
+for (const version of ['old', 'new'] as const) {
+  it(`with the ${version} PgBouncer, an outdated route lets only the read-only endpoint use a standby`, async () => {
+    const primary = await startPostgres();
+    await askOnce(
+      clientOf({ host: primary.folder, port: primary.port }),
+      'CREATE ROLE app; CREATE ROLE app2 LOGIN IN ROLE app; ALTER ROLE app2 SET role = app',
+    );
+    const standby = await startPostgres({ addresses: ADDRESSES, standbyOf: primary });
+    const databases = `* = host={{.Host}} port=${standby.port}\nsecond = host={{.Host}} port=${standby.port} dbname=postgres user=app2`;
+    const readers = { fallback: 'none', topology: cluster('pg01') } as const;
+    const host = await EndpointHost.start(version, databases, FIRST, readers);
+    const roleAt = (name: 'pooled' | 'session' | 'read-only', database: string): Promise<unknown> => {
+      const port = name === 'pooled' ? host.pooled.port : host.ports[name];
+      const limits = { connectionTimeoutMillis: 2_000, query_timeout: 2_000 };
+      return askOnce(clientOf({ host: FIRST, port, database, ...limits }), 'SELECT current_user::text');
+    };
+    const writing = [
+      ['pooled', 'postgres', 'postgres'],
+      ['pooled', 'second', 'app'],
+      ['session', 'postgres', 'postgres'],
+    ] as const;
+    try {
+      await eventually(async () => (await roleAt('read-only', 'postgres').catch(String)) === 'postgres');
+      await host.stopProxy();
+      for (const [name, database] of writing) await assert.rejects(roleAt(name, database));
+      await eventually(() => /terminating connection due to administrator command/.test(standby.log()));
+      await standby.promote();
+      for (const [name, database, role] of writing)
+        await eventually(async () => (await roleAt(name, database).catch(String)) === role);
+    } finally {
+      await host.stop();
+      await Promise.all([standby.stop(), primary.stop()]);
+    }
   });
 }

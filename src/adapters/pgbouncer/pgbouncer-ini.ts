@@ -9,6 +9,7 @@ import { sampleView, sampleViews } from '../templates/template-names.js';
 import type { BouncerAbilities } from './abilities.js';
 import { withDetour } from './detour.js';
 import type { Dialect } from './dialect.js';
+import { withPrimaryOnly } from './endpoints/primary-only.js';
 import { withVerifiableHosts } from './endpoints/read-only-hosts.js';
 import { outlastingSilence } from './endpoints/silence-limits.js';
 import { leadsTo, withoutHost } from './ini.js';
@@ -28,6 +29,8 @@ export interface PgBouncerIniOptions {
   readonly abilities?: Pick<BouncerAbilities, 'preparedStatements'>;
   /** The PgBouncers that read the file. If this is set, a template is invalid unless they can load its result. */
   readonly readers?: readonly Speaker[];
+  /** See `withPrimaryOnly`. */
+  readonly refusesStandbys?: boolean;
   readonly writer?: IniWriter | undefined;
   readonly siteCopy?: Pick<SiteCopy, 'version'> | undefined;
 }
@@ -44,11 +47,11 @@ export class PgBouncerIni implements BouncerConfig {
   /** Serializes the calls to `write`. */
   #queue: Promise<unknown> = Promise.resolve();
   readonly #render = untilChanged(
-    (template: Template, view: RouteView, site: SiteCopyVersion | undefined): string =>
-      outlastingSilence(
-        withDetour(withVerifiableHosts(withSiteCopy(template.render(view), site)), view, this.name),
-        view.silenceTimeout,
-      ),
+    (template: Template, view: RouteView, site: SiteCopyVersion | undefined): string => {
+      const ini = withDetour(withVerifiableHosts(withSiteCopy(template.render(view), site)), view, this.name);
+      const guarded = this.#options.refusesStandbys === true ? withPrimaryOnly(ini, view.host) : ini;
+      return outlastingSilence(guarded, view.silenceTimeout);
+    },
   );
 
   private constructor(options: PgBouncerIniOptions, file: TemplateFile, check: LoadCheck | undefined) {

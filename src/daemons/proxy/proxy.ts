@@ -171,6 +171,8 @@ async function openTemplate(
         configFile: config['pgbouncer-config-file'],
         templateFile: config['pgbouncer-config-template-file'],
         timeout: config['pgbouncer-timeout'],
+        // Where the site manages PgBouncer's logins itself, its template says all, as with pgsql-cluster-manager.
+        refusesStandbys: config['pgbouncer-users-file'] !== '',
         ...pgbouncer,
       },
       signal,

@@ -1,6 +1,7 @@
 import { LOGIN_RETRY_WHILE_PAUSED } from '../../../domain/routing/bouncer.js';
 import { settingsOf, withEntries, type Parameter, type BouncerSettings } from './derive.js';
 import type { Derivation, Derived } from './endpoint-ini.js';
+import { PRIMARY_ONLY } from './primary-only.js';
 import { oneOf } from './read-only-hosts.js';
 
 /** A standby can be promoted while readers are connected, and the primary can be their fallback. */
@@ -30,6 +31,7 @@ export function readOnlyIni({ ini, view, local = {} }: Derivation, clusterCa: st
   const redirect = (parameters: readonly Parameter[]): readonly Parameter[] => {
     const given = new Map(parameters);
     given.delete('pool_mode');
+    if (given.get('connect_query') === PRIMARY_ONLY) given.delete('connect_query');
     const own = unquoted(given.get('connect_query') ?? '');
     given.set('connect_query', `'${READ_ONLY}${own === '' ? '' : `; ${own}`}'`);
     if (unquoted(given.get('host') ?? '') !== view.host) return [...given];

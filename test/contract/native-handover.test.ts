@@ -233,7 +233,9 @@ describe('a planned switchover of a native cluster', () => {
     const { timeline } = (await cluster.record()) ?? assert.fail();
     await run.prepare(target);
     const lostOn = await commitDirectly();
-    const sender = await old.ask(`SELECT pid FROM pg_stat_replication WHERE application_name = '${target.name}'`);
+    const sender = await old.ask(
+      `SELECT pid FROM pg_stat_replication WHERE application_name = '${target.name}'`,
+    );
     // While pgcm is frozen, the clients go on between the request and the shutdown.
     const thaw = old.freezePgcm();
     t.after(thaw);

@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
-import { after, before, describe, it } from 'node:test';
+import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
+import type { Client } from 'pg';
+import { sendSignal } from '../../src/adapters/postgres/process/processes.js';
 import { LocalOldPrimary } from '../../src/adapters/postgres/promotion/old-primary.js';
 import { eventually } from '../support/eventually.js';
+import { clientOf } from './postgres-client.js';
 import type { Member } from './server-member.js';
 import { Members } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
@@ -59,5 +62,72 @@ describe('the old primary of a switchover, whose clients commit asynchronously',
     assert.equal(await primary.untilReplayed('pg02', 500, never), false);
     await next.ask('SELECT pg_wal_replay_resume()');
     assert.equal(await primary.untilReplayed('pg02', 15_000, never), true);
+  });
+});
+
+describe('the shutdown of an old primary, on which a direct client has committed since the drain', () => {
+  let members: Members;
+  let old: Member;
+  let next: Member;
+  let primary: LocalOldPrimary;
+  let givenUp: number;
+  before(async () => (members = await Members.prepare()));
+  beforeEach(async () => {
+    ({ old, next } = await members.startPair());
+    await old.ask(`ALTER SYSTEM SET synchronous_standby_names = 'pg02'`);
+    await old.ask(`ALTER SYSTEM SET wal_writer_delay = '10s'`);
+    await old.ask('SELECT pg_reload_conf()');
+    await eventually(async () => (await old.ask('SELECT sync_state FROM pg_stat_replication')) === 'sync');
+    primary = new LocalOldPrimary(old.options, () => undefined);
+    await primary.drain('pg02', never);
+    givenUp = 0;
+  });
+  afterEach(() => members.removeAll());
+  after(() => members.remove());
+
+  async function commit(): Promise<Client> {
+    const { socketDir: host, port } = old.options.local;
+    const client = clientOf({ host, port });
+    await client.connect();
+    await client.query('SET synchronous_commit = off');
+    await client.query('INSERT INTO t VALUES (-1)');
+    return client;
+  }
+
+  async function freeze(member: Member, condition: string): Promise<() => void> {
+    const pid = Number(await member.ask(`SELECT pid FROM pg_stat_activity WHERE ${condition}`));
+    sendSignal(pid, 'SIGSTOP');
+    return () => void sendSignal(pid, 'SIGCONT');
+  }
+
+  function shutDown(onGiveUp = (): void => undefined): Promise<boolean> {
+    const giveUp = (): Promise<void> => Promise.resolve(void (givenUp += 1)).then(onGiveUp);
+    return primary.shutDown(3_000, never, { name: 'pg02', giveWay: () => Promise.resolve(), giveUp });
+  }
+
+  const hasCommit = (member: Member): Promise<void> =>
+    eventually(async () => (await member.ask('SELECT min(n) FROM t')) === -1);
+
+  for (const [what, condition] of [
+    ['its checkpoint hangs', `backend_type = 'checkpointer'`],
+    ['a backend does not exit', `query LIKE 'INSERT%'`],
+  ] as const)
+    it(`sends that commit before it is cut short because ${what}`, async () => {
+      const client = await commit();
+      await freeze(old, condition);
+      assert.deepEqual([await shutDown(), givenUp], [false, 0]);
+      await hasCommit(next);
+      await client.end();
+    });
+
+  it('gives up, and is not cut short, if the target does not confirm that commit', async () => {
+    const thaws = [
+      await freeze(next, `backend_type = 'walreceiver'`),
+      await freeze(old, `backend_type = 'checkpointer'`),
+    ];
+    await (await commit()).end();
+    assert.deepEqual([await shutDown(() => thaws.forEach((thaw) => thaw())), givenUp], [true, 1]);
+    await old.start();
+    await hasCommit(old);
   });
 });

@@ -67,8 +67,14 @@ describe("PgBouncer's limit for a wait", () => {
   it('returns only after the waiting clients have had its whole length', async () => {
     await sleep(5_000, never);
     outage.isOn.set(false);
-    assert.deepEqual([await limitAfter(59_900), await bouncer.setting('client_login_timeout', never)], ['0', '0']);
-    assert.deepEqual([await limitAfter(2_200), await bouncer.setting('client_login_timeout', never)], ['0', '60']);
+    assert.deepEqual(
+      [await limitAfter(59_900), await bouncer.setting('client_login_timeout', never)],
+      ['0', '0'],
+    );
+    assert.deepEqual(
+      [await limitAfter(2_200), await bouncer.setting('client_login_timeout', never)],
+      ['0', '60'],
+    );
     assert.deepEqual([await limitAfter(57_800), await limitAfter(2_200)], ['0', '120']);
     await bouncer.reload(never);
     assert.equal(await limitAfter(1), '120');

@@ -28,7 +28,10 @@ export interface HandoverOptions {
  */
 const OWN_REQUEST_VALID = { unseen: 1_000, seen: 5_000 } satisfies Record<string, Milliseconds>;
 
-type Due = Pick<MoveRequest, 'id' | 'to'> & { readonly handover: Milliseconds; readonly withoutLogin?: boolean };
+type Due = Pick<MoveRequest, 'id' | 'to'> & {
+  readonly handover: Milliseconds;
+  readonly withoutLogin?: boolean;
+};
 
 /**
  * Requests a planned switchover, and plays the part of the old primary in it: see "A planned switchover" in
@@ -39,7 +42,9 @@ export class Handover {
   /** The last request that this process has written while it was the primary. */
   #own: (Due & { readonly at: Milliseconds }) | undefined;
   /** The last shutdown for a switchover. `isClean` is undefined while it lasts. */
-  #last: { readonly id: string; readonly timeline: number | undefined; isClean?: boolean; isGivenUp?: boolean } | undefined;
+  #last:
+    | { readonly id: string; readonly timeline: number | undefined; isClean?: boolean; isGivenUp?: boolean }
+    | undefined;
 
   constructor(options: HandoverOptions) {
     this.#options = options;

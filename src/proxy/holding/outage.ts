@@ -59,7 +59,8 @@ export class Outage implements Service {
       // Limits that could not be restored are tried again.
       for (let delay = AFTERWARDS; goesOn(false) && this.#bouncers().some(isLifted); delay = INTERVAL) {
         await this.isOn.changed(delay, signal);
-        if (goesOn(false)) await this.#onAll((bouncer, on) => restoreLimits(bouncer, monotonic() - ended, on));
+        if (goesOn(false))
+          await this.#onAll((bouncer, on) => restoreLimits(bouncer, monotonic() - ended, on));
       }
     }
     await this.#onAll(async ({ overrides }, on) => {

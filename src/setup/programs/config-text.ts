@@ -25,7 +25,10 @@ export const choices: readonly (readonly [OptionName, string])[] = [
     'How long a switchover waits for long transactions to end. Clients keep working meanwhile.',
   ],
   ['pause-expiry', 'The longest time that a switchover can make clients wait.'],
-  ['hold-timeout', 'How long clients wait for a new primary before they get errors. "auto" means 30 s, and grows with silence-timeout.'],
+  [
+    'hold-timeout',
+    'How long clients wait for a new primary before they get errors. "auto" means 30 s, and grows with silence-timeout.',
+  ],
   ['max-replica-lag', 'A standby with more lag serves no readers.'],
   [
     'replica-fallback',

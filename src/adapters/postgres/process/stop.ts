@@ -98,7 +98,13 @@ export async function stopWithin(
     else await begin(postmaster.pid);
     // The target does not wait for this function, so frequent looks would only take CPU time from the shutdown.
     const every = senders.copied.length > 0 ? POLL_INTERVAL : SIGNAL_INTERVAL;
-    await untilGone(postmaster, began + limit / 4 - monotonic(), signal, () => terminate(senders.copied), every);
+    await untilGone(
+      postmaster,
+      began + limit / 4 - monotonic(),
+      signal,
+      () => terminate(senders.copied),
+      every,
+    );
     // A smart shutdown can wait for more than sessions, such as an exclusive backup of PostgreSQL 14.
     if (isAlive(postmaster)) sendSignal(postmaster.pid, 'SIGINT');
     // After a SIGTERM, a walsender sends an error message. If its socket is full, only another SIGTERM ends that.

@@ -77,7 +77,10 @@ export class LocalOldPrimary implements OldPrimary {
 
   async drain(target: string, signal: AbortSignal, primary?: Upstream): Promise<void> {
     if (primary !== undefined) {
-      await askMember(this.#options, primary, z.object({}), signal, { synchronous: SYNCHRONOUS, position: MESSAGE });
+      await askMember(this.#options, primary, z.object({}), signal, {
+        synchronous: SYNCHRONOUS,
+        position: MESSAGE,
+      });
       return;
     }
     const [row] = await this.#connection.query(
@@ -107,7 +110,8 @@ export class LocalOldPrimary implements OldPrimary {
     const begin =
       successor &&
       (async (postmaster: number): Promise<void> => {
-        const send = (on: AbortSignal): Promise<void> => this.#sendLastCommits(successor.name, postmaster, limit, on);
+        const send = (on: AbortSignal): Promise<void> =>
+          this.#sendLastCommits(successor.name, postmaster, limit, on);
         await runWithDeadline('the last commit', limit, signal, send).catch((cause: unknown) => {
           failure = { cause };
           sendSignal(postmaster, 'SIGINT');
@@ -130,7 +134,12 @@ export class LocalOldPrimary implements OldPrimary {
    * Clients that bypass PgBouncer go on after `drain`, and their asynchronous commits stay in the WAL buffers. So this
    * ends their sessions, and then drains again, unless the target has all WAL.
    */
-  async #sendLastCommits(target: string, postmaster: number, limit: Milliseconds, signal: AbortSignal): Promise<void> {
+  async #sendLastCommits(
+    target: string,
+    postmaster: number,
+    limit: Milliseconds,
+    signal: AbortSignal,
+  ): Promise<void> {
     const connection = this.#connection;
     if (connection.backend === undefined) await connection.query('SELECT', signal, limit / 2);
     const { dataDirectory } = this.#options;

@@ -41,7 +41,7 @@ export interface Login {
 }
 
 /** The application_name of every connection of pgcm. */
-const APPLICATION = 'pgcm';
+export const APPLICATION = 'pgcm';
 
 /** How long the server may take to close its side of a connection. */
 const GOODBYE_LIMIT: Milliseconds = 1_000;

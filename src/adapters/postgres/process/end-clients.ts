@@ -14,6 +14,8 @@ export interface SmartShutdown {
   readonly postmaster: number;
   /** The backend of the caller's session. The shutdown goes on when it has exited. */
   readonly spared: number;
+  /** These backends make no commit for a client. Waiting for their exit would only lengthen the pause. */
+  readonly harmless: readonly number[];
   /** How long the other backends may take to exit. */
   readonly limit: Milliseconds;
 }
@@ -24,7 +26,7 @@ export interface SmartShutdown {
  * @returns the backends that have outlasted the limit. They can still acknowledge a commit.
  */
 export async function endClients(
-  { dataDirectory, postmaster, spared, limit }: SmartShutdown,
+  { dataDirectory, postmaster, spared, harmless, limit }: SmartShutdown,
   signal: AbortSignal,
 ): Promise<readonly number[]> {
   const end = monotonic() + limit;
@@ -45,6 +47,7 @@ export async function endClients(
   // The kernel's list can skip a child while the postmaster reaps another one, so it is read twice.
   terminate();
   terminate();
+  for (const pid of harmless) terminated.delete(pid);
   const haveExited = (): boolean => {
     for (const pid of terminated) {
       if (mayServeClient(pid)) return false;

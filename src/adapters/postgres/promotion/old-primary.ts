@@ -8,6 +8,7 @@ import { monotonic } from '../../../util/time/clock.js';
 import { abortError, runWithDeadline, sleep } from '../../../util/time/deadline.js';
 import { textOf } from '../client/connection.js';
 import { KeptConnection } from '../client/kept-connection.js';
+import { APPLICATION } from '../client/login.js';
 import { IS_COPIED } from '../client/slot-conditions.js';
 import type { ServerOptions } from '../options.js';
 import { askMember } from '../wal/primary-wal.js';
@@ -38,6 +39,7 @@ export class LocalOldPrimary implements OldPrimary {
   /** The walsenders that did not serve the target at the last `drain`. */
   #senders = NO_SENDERS;
   #archivers: readonly DataProcess[] = [];
+  #ownSessions: readonly DataProcess[] = [];
   #checkpointer: number | undefined;
   lastCut: CutShutdown | undefined;
 
@@ -88,6 +90,7 @@ export class LocalOldPrimary implements OldPrimary {
               ARRAY(SELECT pid FROM pg_stat_get_wal_senders() WHERE pid <> ${senderOf(target)}) AS others,
               ARRAY(SELECT active_pid FROM pg_replication_slots s WHERE active AND ${IS_COPIED}) AS copied,
               ARRAY(SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'archiver') AS archivers,
+              ARRAY(SELECT pid FROM pg_stat_get_activity(NULL) WHERE application_name = ${quoteText(APPLICATION)}) AS own,
               ARRAY(SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'checkpointer') AS checkpointers`,
       signal,
     );
@@ -96,6 +99,7 @@ export class LocalOldPrimary implements OldPrimary {
       copied: processesIn(row?.['copied']),
     };
     this.#archivers = processesIn(row?.['archivers']);
+    this.#ownSessions = processesIn(row?.['own']);
     this.#checkpointer = processesIn(row?.['checkpointers'])[0]?.pid;
   }
 
@@ -119,7 +123,8 @@ export class LocalOldPrimary implements OldPrimary {
         this.#connection.close();
       });
     const onLate = async (): Promise<void> => {
-      if (failure === undefined || successor?.giveUp === undefined) return watch.noteCut();
+      watch.noteCut();
+      if (failure === undefined || successor?.giveUp === undefined) return;
       await successor.giveUp(failure.cause);
       // Only the shutdown checkpoint can still flush these commits.
       await stop(this.#options, 'fast', signal);
@@ -144,7 +149,8 @@ export class LocalOldPrimary implements OldPrimary {
     if (connection.backend === undefined) await connection.query('SELECT', signal, limit / 2);
     const { dataDirectory } = this.#options;
     const spared = connection.backend ?? 0;
-    const stuck = await endClients({ dataDirectory, postmaster, spared, limit: limit / 2 }, signal);
+    const harmless = this.#ownSessions.filter(isAlive).map(({ pid }) => pid);
+    const stuck = await endClients({ dataDirectory, postmaster, spared, harmless, limit: limit / 2 }, signal);
     // They stay frozen until the immediate shutdown, so that they acknowledge nothing after the last commit.
     for (const pid of stuck) sendSignal(pid, 'SIGSTOP');
     try {

@@ -4,6 +4,7 @@ import { textOf, type Row } from '../../adapters/postgres/client/connection.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 import { quoteText, writeSettings, type Settings } from '../../adapters/postgres/settings/settings.js';
+import { whileOpen } from './databases.js';
 import type { SeparateServer } from './separate-server.js';
 import { without } from '../../domain/operations/spec.js';
 import { CLONE_SETTING, NO_ARCHIVE } from '../../domain/backup/backup.js';
@@ -22,7 +23,7 @@ const SUBSCRIPTIONS = `SELECT format('ALTER SUBSCRIPTION %I DISABLE; ALTER SUBSC
   subname::text AS name FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = current_database()`;
 
 const DATABASES =
-  'SELECT datname::text AS name FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1';
+  'SELECT datname::text AS name FROM pg_database WHERE datconnlimit <> -2 ORDER BY 1';
 
 /** `pgcm init` gives pgcm_proxy a new password later. */
 const OWN_ROLES = `SELECT rolname::text AS name FROM pg_authid WHERE rolname IN ('pgcm_proxy', 'pgcm_import')`;
@@ -57,7 +58,7 @@ export async function detachDatabases(
   const subscriptions: string[] = [];
   const schedules: string[] = [];
   const foreignServers: string[] = [];
-  for (const database of await names(DATABASES)) {
+  const detach = async (database: string): Promise<void> => {
     for (const { name, statement } of await server.query(SUBSCRIPTIONS, signal, database)) {
       await server.query(writing(textOf(statement)), signal, database);
       subscriptions.push(`${textOf(name)} in ${database}`);
@@ -71,7 +72,9 @@ export async function detachDatabases(
       database,
     ))
       foreignServers.push(`${name} in ${database}`);
-  }
+  };
+  for (const database of await names(DATABASES))
+    await whileOpen(server, database, signal, () => detach(database));
   if (own.has('pgcm_proxy')) await server.query(writing(ADMIT_PROXIES), signal);
   for (const role of await names(OWN_ROLES))
     await server.query(writing(`ALTER ROLE ${role} PASSWORD NULL`), signal);

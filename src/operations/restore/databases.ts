@@ -1,3 +1,4 @@
+import { escapeIdentifier, escapeLiteral } from 'pg';
 import { describeError } from '../../domain/errors.js';
 import { textOf } from '../../adapters/postgres/client/connection.js';
 import type { SeparateServer } from './separate-server.js';
@@ -22,4 +23,22 @@ export async function closedDatabases(
     });
   }
   return closed;
+}
+
+/** Runs `work` while the database allows connections. A closed one is closed again afterwards. */
+export async function whileOpen<T>(
+  server: Pick<SeparateServer, 'query'>,
+  database: string,
+  signal: AbortSignal,
+  work: () => Promise<T>,
+): Promise<T> {
+  const closed = `SELECT FROM pg_database WHERE datname = ${escapeLiteral(database)} AND NOT datallowconn`;
+  if ((await server.query(closed, signal)).length === 0) return work();
+  const allow = (isAllowed: boolean): Promise<unknown> =>
+    server.query(
+      `BEGIN READ WRITE; ALTER DATABASE ${escapeIdentifier(database)} ALLOW_CONNECTIONS ${isAllowed}; COMMIT`,
+      signal,
+    );
+  await allow(true);
+  return work().finally(() => allow(false));
 }

@@ -1,5 +1,6 @@
 import { textOf, withConnection, type Row } from '../../adapters/postgres/client/connection.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
+import { whileOpen } from './databases.js';
 import type { SeparateServer } from './separate-server.js';
 
 /** What a restore of the cluster means for logical replication. Each function returns warnings. */
@@ -41,15 +42,14 @@ export async function logicalLosses(
 
 /** The publisher's slot is further ahead than the restored data, and would continue from there without an error. */
 export async function disableSubscriptions(
-  server: SeparateServer,
+  server: Pick<SeparateServer, 'query'>,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
   const rows = await server.query(ENABLED, signal);
-  for (const row of rows)
-    await server.query(
-      `BEGIN READ WRITE; ALTER SUBSCRIPTION ${textOf(row['quoted'])} DISABLE; COMMIT`,
-      signal,
-      textOf(row['datname']),
-    );
+  for (const row of rows) {
+    const database = textOf(row['datname']);
+    const disable = `BEGIN READ WRITE; ALTER SUBSCRIPTION ${textOf(row['quoted'])} DISABLE; COMMIT`;
+    await whileOpen(server, database, signal, () => server.query(disable, signal, database));
+  }
   return warning(DISABLED, rows);
 }

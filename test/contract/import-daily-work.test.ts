@@ -125,31 +125,12 @@ describe("an application's daily work during an import", () => {
       `SELECT string_agg(proof, ' ' ORDER BY relid) FROM pgcm_import.tables WHERE relid::regclass::text ~ '[.]t$'`,
     );
 
-  async function switchBesideGrants(): Promise<string> {
+  it('neither compares nor pauses again if a job keeps granting on the schemas of large tables', async () => {
     assert.match(await pair.run('switch', 'dry-run'), /^done/);
     const earlier = await proofs();
     grant();
-    await pair.trouble();
-    const said = await disturbed('switch', Infinity, grant);
-    assert.match(said, /^1 done/);
+    assert.match(await disturbed('switch', Infinity, grant), /^1 done/);
     assert.equal(await proofs(), earlier);
-    assert.match(await pair.run('back'), /^done/);
-    return said;
-  }
-
-  it('neither compares nor pauses again if a job keeps granting on the schemas of large tables', async () => {
-    assert.doesNotMatch(await switchBesideGrants(), /Warning/);
-  });
-
-  it('keeps the proofs of release 0.4.0, and sees a later swap', async () => {
-    assert.match(await pair.run('switch', 'dry-run'), /^done/);
-    await pair.ask('cluster', `UPDATE pgcm_import.tables SET proof = split_part(proof, ';', 1)`);
-    // Only another comparison would find this row.
-    await pair.ask('cluster', 'SET session_replication_role = replica; INSERT INTO d.t VALUES (1)');
-    assert.match(await pair.run('switch', 'dry-run'), /^done/);
-    await pair.ask('cluster', 'SET session_replication_role = replica; DELETE FROM d.t');
-    const swap = (): void => pair.psql(`${SWAP}; ${SWAP}`);
-    assert.match(await disturbed('switch', 1, swap), /^2 done(?![^]*Warning)/);
     assert.match(await pair.run('back'), /^done/);
   });
 
@@ -162,38 +143,38 @@ describe("an application's daily work during an import", () => {
     assert.match(await pair.run('back'), /^done/);
   });
 
-  it('does not take GRANTs for renames when they move rows of pg_namespace to other pages', async () => {
+  it('finds a swap among GRANTs that move rows of pg_namespace to other pages', async () => {
     pair.psql('INSERT INTO b.t SELECT generate_series(100, 50000)');
     assert.match(await pair.run('switch', 'dry-run'), /^done/);
-    const earlier = await proofs();
     pair.psql('DO $$ BEGIN FOR n IN 1..200 LOOP GRANT USAGE ON SCHEMA a, b TO PUBLIC; END LOOP; END $$');
-    assert.match(await pair.run('switch', 'dry-run'), /^done/);
-    assert.equal(await proofs(), earlier);
+    pair.psql(`${SWAP}; INSERT INTO a.t VALUES (6); ${SWAP}`);
+    assert.match(await pair.run('switch'), /^refused.*a\.t differs/);
+    assert.match(await pair.run('copy'), /^done/);
   });
 
   describe('if PostgreSQL does not count renames', () => {
     before(() => pair.psql('ALTER SYSTEM SET track_counts = off; SELECT pg_reload_conf()', 'postgres'));
 
-    it('only warns after GRANTs, and only once', async () => {
-      assert.equal((await switchBesideGrants()).match(/Warning: .*a\.t.* for GRANTs/g)?.length, 1);
+    it('compares again after GRANTs, outside of the pause, and names the cause', async () => {
+      assert.match(await disturbed('switch', 1, grant), /^2 done[^]*comparing a\.t, b\.t .* GRANT/);
+      assert.match(await pair.run('back'), /^done/);
     });
 
-    it('warns after changes at the last moment too', async () => {
-      assert.match(await disturbed('switch', 1, grant), /^1 done[^]*have waited.*\nWarning: .* for GRANTs/);
-      assert.match(await pair.run('back'), /^done/);
+    it('finds the rows of large tables that differ after a swap at the last moment', async () => {
+      const swap = (): void => pair.psql(`${SWAP}; INSERT INTO a.t VALUES (7); ${SWAP}`);
+      assert.match(await disturbed('switch', 1, swap), /^1 undone.*a\.t differs/);
+      assert.match(await pair.run('copy'), /^done/);
     });
 
     it('finds the rows that differ after a swap that has lasted', async () => {
       assert.match(await pair.run('switch', 'dry-run'), /^done/);
       pair.psql(`${SWAP}; INSERT INTO a.t VALUES (3)`);
-      await pair.trouble();
       pair.psql(SWAP);
       assert.match(await pair.run('switch'), /^refused.*a\.t differs/);
       assert.match(await pair.run('copy'), /^done/);
     });
 
-    it('finds them after a brief swap if the comparison takes only seconds', async () => {
-      await setPages(5_000);
+    it('finds them after a brief swap', async () => {
       assert.match(await pair.run('switch', 'dry-run'), /^done/);
       pair.psql(`${SWAP}; INSERT INTO a.t VALUES (5); ${SWAP}`);
       assert.match(await pair.run('switch'), /^refused.*a\.t differs/);

@@ -146,7 +146,7 @@ async function contentsOf(pair: ImportPair, side: 'source' | 'cluster'): Promise
     encoding: 'utf8',
     maxBuffer: 2 ** 28,
   })
-    .replace(/^(--|\\|CREATE TRIGGER pgcm_import ).*/gm, '')
+    .replace(/^(--|\\|CREATE TRIGGER pgcm_import |ALTER TABLE .* ENABLE ALWAYS TRIGGER pgcm_import;).*/gm, '')
     // A restore moves the casts in such a list.
     .replace(/ANY \(+ARRAY.*/g, (list) => list.replace(/::text|[()[\]]/g, ''))
     .split(/;$/m);

@@ -24,7 +24,7 @@ import { settle } from './settle.js';
 import { setPatience } from './stream.js';
 import { switched, switchTo } from './switch.js';
 import type { ImportEnding, ImportTask } from './task.js';
-import { protectProofs, protectWrites, SenderHistory, troubleOf, unreachable } from './watch.js';
+import { protectWrites, SenderHistory, troubleOf, unreachable } from './watch.js';
 import type { ImportAction } from '../../domain/operations/requests.js';
 import type { OperationOf } from '../../domain/operations/operation.js';
 import { removeRehearsalServer } from './schema/rehearsal-server.js';
@@ -114,7 +114,6 @@ export class LocalImport {
     const look = async (servers: ImportServers, access: ImportAccess): Promise<string> => {
       const protection = await protectWrites(servers, state);
       released = protection.released;
-      await protectProofs(servers, state);
       await alignSubscriptions(servers, access, state);
       if (unsettled !== '') return unsettled;
       await setPatience(servers.cluster, state.side === 'source');

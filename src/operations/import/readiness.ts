@@ -9,13 +9,13 @@ import { untouchableIn } from './rights/connect-rights.js';
 import { renumberedTypes, typesWarning } from './schema/objects.js';
 import { changedPasswords, carryOrName } from './losses.js';
 import { PgcmError } from '../../domain/errors.js';
-import type { RowsDiffer, Unproven } from './tables/contents.js';
+import type { RowsDiffer } from './tables/contents.js';
 import { requireReplicated, requireSameDumps, requireSameSchema } from './schema/differences.js';
 import { adoptSettings } from './schema/adopt-settings.js';
 import { schemaStamp } from './schema/stamps.js';
 import { StaleComparison } from './stale.js';
 import { catchUp, copySequences, isSubscribed, hasSlot } from './stream.js';
-import { proveTables, unprovenRows } from './tables/proofs.js';
+import { proveTables, recordWitness, voidUnwitnessed } from './tables/proofs.js';
 import { copyExtensionRows, changedExtensionRows } from './tables/extension-rows.js';
 import { disputedSettings, hiddenSettings } from './schema/setting-doubts.js';
 
@@ -27,8 +27,6 @@ export class Readiness {
   readonly #named = new Set<string>();
   /** For each database, the last comparison of its schemas. */
   readonly #compared = new Map<string, { readonly stamp: string; readonly found: readonly string[] }>();
-  readonly #warnings = new Set<string>();
-  #warningsSaid = 0;
   #rehearsing: Promise<unknown> = Promise.resolve();
 
   constructor(task: ImportTask, databases: readonly string[]) {
@@ -48,6 +46,7 @@ export class Readiness {
       const { database, from } = flow;
       await requireFollowing(flow);
       await createRecords(cluster, database);
+      await voidUnwitnessed(task, flow);
       for (const text of await this.#allDifferences(flow)) this.#named.add(text);
       await say(...(await hiddenSettings(task, database)), ...(await disputedSettings(task, database)));
       const roles = await untouchableIn(from, database);
@@ -77,7 +76,9 @@ export class Readiness {
       // After a migration, they never would.
       await requireSameSchema(flow);
       await catchUp(flow, task.signal);
-      return proveTables(task, flow, { warn: (text) => this.#warnings.add(text) });
+      const differences = await proveTables(task, flow);
+      await recordWitness(task, flow);
+      return differences;
     };
     const [first, ...others] = await yielding(task, from, database, () => persisting(task, compare)).catch(
       async (error: unknown) => {
@@ -86,7 +87,6 @@ export class Readiness {
         throw error;
       },
     );
-    await this.sayWarnings();
     if (others.length > 0)
       await task.say(`the rows of these tables differ too: ${some(others.map(({ table }) => table))}`);
     if (first !== undefined) throw first;
@@ -110,17 +110,6 @@ export class Readiness {
     await copySequences(flow);
     if (flow.to.side === 'cluster') await copyExtensionRows(flow, this.#databases);
     else this.#requireNamed(inDatabase(flow, await changedExtensionRows(flow)));
-  }
-
-  /** What is left to compare in the pause. */
-  unprovenRows(flow: Flow): Promise<readonly Unproven[]> {
-    return unprovenRows(flow, (text) => this.#warnings.add(text));
-  }
-
-  /** Says each warning of the comparisons once. That takes a write to etcd, so it has no place in the pause. */
-  async sayWarnings(): Promise<void> {
-    for (const text of [...this.#warnings].slice(this.#warningsSaid)) await this.#task.say(text);
-    this.#warningsSaid = this.#warnings.size;
   }
 
   #allDifferences(flow: Flow): Promise<readonly string[]> {

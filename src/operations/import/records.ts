@@ -9,6 +9,8 @@ import { TABLES } from './schema/catalog.js';
  *
  * `rights` has each right for all databases that a role has had on the source during the import.
  *
+ * `witness` has one row, which says how long the proofs hold: see `voidUnwitnessed`.
+ *
  * `settings` has one row, with the settings that the copy has been computed with. For `turns`, see turn.ts.
  *
  * `tables` has a row for each table that the import has filled:
@@ -21,6 +23,7 @@ const RECORDS = `
   CREATE SCHEMA IF NOT EXISTS ${OWN};
   CREATE TABLE IF NOT EXISTS ${OWN}.differences (line text);
   CREATE TABLE IF NOT EXISTS ${OWN}.settings (used jsonb);
+  CREATE TABLE IF NOT EXISTS ${OWN}.witness (name text);
   CREATE TABLE IF NOT EXISTS ${OWN}.turns (lsn pg_lsn PRIMARY KEY);
   CREATE TABLE IF NOT EXISTS ${OWN}.rights (role text, statement text, PRIMARY KEY (role, statement));
   CREATE TABLE IF NOT EXISTS ${OWN}.tables (relid oid PRIMARY KEY, source_oid oid, timeline int8 NOT NULL DEFAULT (${WRITTEN_TIMELINE}),

@@ -1,8 +1,8 @@
 import type { ImportStore } from '../../domain/operations/import-store.js';
 import { admit, endEarlierSessions } from './rights/connect-rights.js';
 import type { ImportServer } from './servers.js';
-import { OWN, reversed, type ImportServers, rejectionOf } from './servers.js';
-import { isSubscribed, unpublish, unsubscribe } from './stream.js';
+import { reversed, type ImportServers, rejectionOf } from './servers.js';
+import { enableSubscription, isSubscribed, unpublish, unsubscribe } from './stream.js';
 import { flowsOf, namesIn } from './task.js';
 import { stopSchedules, startSchedules } from './tables/extension-rows.js';
 import { completeTurn } from './turn.js';
@@ -41,7 +41,7 @@ export async function settle(
     const isCopyOver = state.stage === 'copying' && !isCopyNext;
     if (await isSubscribed(flow)) {
       await completeTurn(flow);
-      await passive.rows(flow.database, `ALTER SUBSCRIPTION ${OWN} ENABLE`);
+      await enableSubscription(flow);
       if (passive === cluster) await stopSchedules(cluster, flow.database);
       // The proofs outlast a switch that has failed. A lock in the cluster must not delay the rest, and only voids them.
       if (state.stage === 'ready' && (await hasRecords(cluster, flow.database)))

@@ -107,6 +107,16 @@ export const hasSlot = ({ database, slot, from }: Flow): Promise<boolean> =>
     slot,
   );
 
+/** Leaves an enabled subscription alone, because each ALTER SUBSCRIPTION voids the proofs. */
+export async function enableSubscription({ database, to }: Flow): Promise<void> {
+  if (await to.has(database, `${SUBSCRIPTION} AND NOT subenabled`, to.nameOf(database)))
+    await to.rows(database, `ALTER SUBSCRIPTION ${OWN} ENABLE`);
+}
+
+/** When the cluster's apply worker began. Undefined if none runs. */
+export const workerStart = ({ database, to }: Flow): Promise<string | undefined> =>
+  to.value(database, `SELECT (SELECT backend_start::text FROM pg_stat_get_activity(w.pid)) FROM ${WORKER} AND w.pid IS NOT NULL`, database);
+
 /** Disables the cluster's subscription, and returns when its worker has ended. */
 export async function stopSubscription({ database, to }: Flow, signal: AbortSignal): Promise<void> {
   await to.rows(database, `ALTER SUBSCRIPTION ${OWN} DISABLE`);

@@ -20,7 +20,7 @@ import { publish, sourceTables } from './tables/publications.js';
 import { refreshViews } from './tables/views.js';
 import { recordTurn } from './turn.js';
 import { Readiness } from './readiness.js';
-import { unwatchWrites, proveRest } from './tables/proofs.js';
+import { unprovenRows, unwatchWrites, proveRest } from './tables/proofs.js';
 
 /** `pgcm import switch` and `pgcm import back` are the same steps, with the sides exchanged. After an error, see settle.ts. */
 
@@ -194,7 +194,7 @@ async function warmUp({ task, readiness }: SwitchAttempt, flow: Flow): Promise<O
   await readiness.handOverUnreplicated(flow);
   const stamp = await catalogStamp(flow);
   await readiness.requireNothingNew(flow);
-  const unproven = await readiness.unprovenRows(flow);
+  const unproven = await unprovenRows(flow);
   const lag = await catchUp(flow, signal);
   if (lag > operation.maxPause)
     throw new PgcmError(
@@ -234,7 +234,6 @@ async function whilePaused(
   await store.change({ pausedFor: '' }, signal);
   const { elapsed, problems } = await reached('ended');
   await say(`clients have waited ${formatSeconds(elapsed)}`);
-  await attempt.readiness.sayWarnings();
   if (isStale && problems.length > 0)
     throw new PgcmError('unavailable', [handed.change, ...problems].join('; '));
   return isStale ? handed : problems;
@@ -252,7 +251,7 @@ async function handOver(
   if (hasChanged) await readiness.requireSameCatalogs(flow);
   await drain(flow, signal, position);
   signal.throwIfAborted();
-  await proveRest(flow, hasChanged ? await readiness.unprovenRows(flow) : unproven);
+  await proveRest(flow, hasChanged ? await unprovenRows(flow) : unproven);
   await readiness.handOverUnreplicated(flow);
   // The subscription has not waited for the disks. This session has seen its commits, so no crash has lost them since.
   await recordTurn(flow);

@@ -5,7 +5,6 @@ import { OWN, type ImportServers, some } from './servers.js';
 import { flowsOf, namesIn } from './task.js';
 import { hasRecords, differingTables, doubtfulTables } from './records.js';
 import { releaseKeylessTables } from './tables/identity.js';
-import { voidRenamed } from './tables/swaps.js';
 import { describeError } from '../../domain/errors.js';
 
 /** SQL does not show how much room the source has. This is PostgreSQL's default for max_wal_size. */
@@ -60,11 +59,6 @@ export async function protectWrites(
     released: results.flatMap((one) => (one.status === 'fulfilled' ? one.value : [])),
     errors: results.flatMap((one) => (one.status === 'rejected' ? unreachable(one.reason) : [])),
   };
-}
-
-/** During a copy, the cluster's databases may not exist. The other steps report a database that does not answer. */
-export async function protectProofs(servers: ImportServers, state: ImportState): Promise<void> {
-  if (state.stage === 'ready') await Promise.allSettled(flowsOf(servers, state).map(voidRenamed));
 }
 
 export const unreachable = (error: unknown): string => `the import cannot reach ${describeError(error)}`;

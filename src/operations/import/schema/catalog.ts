@@ -1,4 +1,4 @@
-import { OWN } from '../servers.js';
+import { type Flow, OWN } from '../servers.js';
 
 /** Subqueries for the objects that an import carries: those that belong neither to PostgreSQL, nor to an extension, nor to pgcm. */
 
@@ -38,11 +38,15 @@ export const OBJECT_KEYWORD = `CASE type WHEN 'statistics object' THEN 'STATISTI
 export const SERVER_VERSION = `current_setting('server_version_num')::int`;
 
 /**
- * How often schemas were renamed, or null if the statistics do not tell. PostgreSQL 14 would wait for its collector. A rename
- * is never a HOT update, because the name has an index. Neither is an update that moves a row to another page, which only
- * PostgreSQL 16 and later count.
+ * An upper bound on how often schemas were renamed, or null if the statistics do not tell. PostgreSQL 14 would wait for its
+ * collector. A rename is never a HOT update, because the name has an index. A GRANT is one, unless its page is full.
  */
 export const SCHEMA_RENAMES = `CASE WHEN ${SERVER_VERSION} >= 150000 AND current_setting('track_counts')::bool THEN (
-  SELECT n_tup_upd - n_tup_hot_upd - coalesce((to_jsonb(s) ->> 'n_tup_newpage_upd')::int8,
-    CASE pg_relation_size(relid) WHEN current_setting('block_size')::int THEN 0 END)
-  FROM pg_stat_all_tables s WHERE relid = 'pg_namespace'::regclass) END`;
+  SELECT n_tup_upd - n_tup_hot_upd FROM pg_stat_all_tables WHERE relid = 'pg_namespace'::regclass) END`;
+
+/** For the receiving side. Changes with each ALTER SUBSCRIPTION, such as a SKIP. On the source, pgcm may not read it. */
+export const subscriptionVersion = ({ to }: Flow): string =>
+  to.side === 'source'
+    ? `''`
+    : `(SELECT s.xmin::text FROM pg_subscription s JOIN pg_database d ON d.oid = subdbid
+        WHERE subname = '${OWN}' AND datname = current_database())`;

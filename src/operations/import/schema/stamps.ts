@@ -1,6 +1,6 @@
 import { CLOSED_SETTING } from '../rights/connect-rights.js';
 import { type Flow, onBoth, OWN } from '../servers.js';
-import { ofExtensions, SCHEMA_RENAMES, SCHEMAS } from './catalog.js';
+import { ofExtensions, SCHEMA_RENAMES, SCHEMAS, subscriptionVersion } from './catalog.js';
 
 /** Tells whether the catalogs have changed on either side. That is much quicker than comparing them, so it fits into the pause. */
 
@@ -128,11 +128,11 @@ const stampOf = async (flow: Flow, sql: string, onSender = sql): Promise<string>
   (await onBoth(flow, (server) => server.value(flow.database, server === flow.from ? onSender : sql))).join();
 
 /**
- * Changes with the schema, the files of the tables, the rights, and each temporary table. It counts renames too, because a
- * session may report them only when the pause ends it.
+ * Changes with the schema, the files of the tables, the rights, the cluster's subscription, and each temporary table. It
+ * counts renames too, because a session may report them only when the pause ends it.
  */
 export const catalogStamp = (flow: Flow): Promise<string> =>
-  stampOf(flow, CATALOG_STAMP, `${CATALOG_STAMP} || concat(${SCHEMA_RENAMES})`);
+  stampOf(flow, `${CATALOG_STAMP} || concat(${subscriptionVersion(flow)})`, `${CATALOG_STAMP} || concat(${SCHEMA_RENAMES})`);
 
 /** Changes only if a definition ends up different. It takes longer. On the way back, comments may differ. */
 export const schemaStamp = (flow: Flow): Promise<string> =>

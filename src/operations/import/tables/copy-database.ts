@@ -207,7 +207,7 @@ export class DatabaseCopy {
     await task.say(
       `comparing ${database}, because the cluster has another primary, which may lack some changes`,
     );
-    return (await proveTables(task, flow, { names: doubtful })).length === 0;
+    return (await proveTables(task, flow, doubtful)).length === 0;
   }
 
   /** Drops what is outdated, and creates the empty tables. @returns what is left to create */

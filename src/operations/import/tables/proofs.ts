@@ -1,4 +1,4 @@
-import { TABLES } from '../schema/catalog.js';
+import { subscriptionVersion, TABLES } from '../schema/catalog.js';
 import { WRITTEN_TIMELINE } from '../../../adapters/postgres/client/connection.js';
 import {
   type ComparedTable,
@@ -13,16 +13,18 @@ import {
 import { type Flow, onBoth, serversOf, OWN, restoring, literal, some } from '../servers.js';
 import type { ImportTask } from '../task.js';
 import { StaleComparison } from '../stale.js';
-import { swapBetween, withoutTrace, withTraces } from './swaps.js';
+import { workerStart } from '../stream.js';
+import { mayHaveSwapped, withoutTrace, withTraces } from './swaps.js';
 
 /**
  * Remembers which tables were found equal, so that a switch need not compare them again. Replication keeps such a table
  * equal. Whatever else can change its rows voids the proof: a write in the cluster fires a trigger. A rewrite, a rename,
- * an altered column or enum, a function that a generated column may call, a promotion and a new subscription change the stamp.
+ * an altered column or enum, a function that a generated column may call, a promotion and an altered subscription change the stamp.
+ * What leaves no trace is ruled out by a witness.
  */
 
-const STAMPS = `
-  SELECT oid::regclass::text AS name, md5(ROW(oid, relfilenode, (SELECT ${WRITTEN_TIMELINE}),
+const stampsSql = (subscription: string): string => `
+  SELECT oid::regclass::text AS name, md5(ROW(oid, relfilenode, (SELECT ${WRITTEN_TIMELINE}), ${subscription},
     ARRAY(SELECT xmin::text FROM pg_attribute WHERE attrelid = c.oid ORDER BY attnum),
     (SELECT xmin FROM pg_type WHERE oid = reltype),
     CASE WHEN EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated <> '')
@@ -38,11 +40,10 @@ interface TableProof {
   readonly table: ComparedTable;
   /** What to record if the whole table is found equal. */
   readonly stamp: string;
-  /** The part of the stamp that swaps.ts reads. */
-  readonly trace: string;
   /** Undefined if the table has no proof with this stamp. Otherwise the keys that the proof does not cover. */
   readonly restless: readonly string[] | undefined;
-  readonly swap: ReturnType<typeof swapBetween>;
+  /** Whether its proof is void because of a possible swap. */
+  readonly isSwapped: boolean;
 }
 
 async function proofsOf(flow: Flow): Promise<readonly TableProof[]> {
@@ -50,7 +51,7 @@ async function proofsOf(flow: Flow): Promise<readonly TableProof[]> {
   const stamps = await onBoth(flow, async (server) => {
     const rows = await server.rows<{ name: string; stamp: string; trace: string }>(
       database,
-      STAMPS,
+      stampsSql(server === from ? `''` : subscriptionVersion(flow)),
       server === from,
     );
     return new Map(rows.map((row) => [row.name, row]));
@@ -62,11 +63,10 @@ async function proofsOf(flow: Flow): Promise<readonly TableProof[]> {
   const proofs = new Map(stored.map((row) => [withoutTrace(row.proof), row]));
   return (await comparedTables(flow)).map((table) => {
     const sides = stamps.map((side) => side.get(table.name));
-    const trace = sides[0]?.trace ?? '';
-    const stamp = sides.map((side) => side?.stamp).join() + trace;
+    const stamp = sides.map((side) => side?.stamp).join() + (sides[0]?.trace ?? '');
     const found = proofs.get(withoutTrace(stamp));
-    const swap = swapBetween(found?.proof ?? stamp, stamp);
-    return { table, stamp, trace, restless: swap === 'likely' ? undefined : found?.restless, swap };
+    const isSwapped = found !== undefined && mayHaveSwapped(found.proof, stamp);
+    return { table, stamp, restless: isSwapped ? undefined : found?.restless, isSwapped };
   });
 }
 
@@ -75,111 +75,98 @@ const pagesOf = (proofs: readonly TableProof[]): number =>
 
 const namesOf = (proofs: readonly TableProof[]): string => some(proofs.map(({ table }) => table.name));
 
-/** How much is compared again for a mere doubt. */
-interface Allowance {
-  readonly tables: number;
-  readonly pages: number;
-}
-
-/** This takes seconds. */
-const WHILE_CLIENTS_WORK: Allowance = { tables: 200, pages: 16_384 };
-/** This takes milliseconds. */
-const IN_PAUSE: Allowance = { tables: 16, pages: 128 };
-
-/** The sender's count of pages may be old, and leaves out TOAST. */
-async function fitInto(
-  allowance: Allowance,
-  { database, to }: Flow,
-  proofs: readonly TableProof[],
-): Promise<boolean> {
-  if (proofs.length > allowance.tables || pagesOf(proofs) > allowance.pages) return false;
-  const sql = 'SELECT sum(pg_table_size(to_regclass(name))) / 8192 FROM unnest($1::text[]) name';
-  const names = proofs.map(({ table }) => table.name);
-  return Number(await to.value(database, sql, names)) <= allowance.pages;
-}
-
-/** If a swap can be neither seen nor ruled out, small tables lose their proofs, and others cause a warning. */
-async function cautiousProofs(
-  flow: Flow,
-  allowance: Allowance,
-  warn: ProofOptions['warn'],
-): Promise<readonly TableProof[]> {
-  const proofs = await proofsOf(flow);
-  const unknown = proofs.filter(({ swap }) => swap === 'unknown');
-  if (unknown.length === 0) return proofs;
-  if (await fitInto(allowance, flow, unknown))
-    return proofs.map((proof) => (proof.swap === 'unknown' ? { ...proof, restless: undefined } : proof));
-  warn?.(
-    `Warning: database ${flow.database}: the schemas of ${namesOf(unknown)} have changed since their comparison, and pgcm takes that for GRANTs. ` +
-      `If they have swapped their names for a moment instead, rows may be in the wrong table. In that case, compare these tables with those on ${flow.from.title}, and keep that server until then`,
+const voidProofs = (flow: Flow, condition: string, ...values: readonly unknown[]): Promise<unknown> =>
+  serversOf(flow).cluster.rows(
+    flow.database,
+    `UPDATE ${OWN}.tables SET proof = NULL WHERE relid IN (SELECT oid FROM ${TABLES} c) AND ${condition}`,
+    ...values,
   );
-  return proofs;
+
+/**
+ * Advancing the origin or the slot skips changes without a trace, but only while no apply worker holds them. A superuser's
+ * write to the closed source leaves no trace either, so a proof for the way back holds only during its operation.
+ */
+const witnessOf = async ({ operation }: ImportTask, flow: Flow): Promise<string | undefined> =>
+  flow.to.side === 'cluster' ? workerStart(flow) : operation.id;
+
+/** Voids the proofs of earlier commands, unless they have the same witness as this one. */
+export async function voidUnwitnessed(task: ImportTask, flow: Flow): Promise<void> {
+  await voidProofs(flow, `NOT EXISTS (SELECT FROM ${OWN}.witness WHERE name = $1)`, await witnessOf(task, flow));
+  await recordWitness(task, flow);
 }
 
-const WATCHED = `(SELECT tgrelid FROM pg_trigger WHERE tgname = '${OWN}')`;
+/** A comparison keeps draining the stream, and fails if that is stuck. So a reconnect during it voids nothing. */
+export async function recordWitness(task: ImportTask, flow: Flow): Promise<void> {
+  await serversOf(flow).cluster.rows(
+    flow.database,
+    `WITH former AS (DELETE FROM ${OWN}.witness) INSERT INTO ${OWN}.witness VALUES ($1)`,
+    await witnessOf(task, flow),
+  );
+}
 
-/** Replication fires no trigger, so these notice only other writers. On the way back, the source is read-only instead. */
+const triggered = (condition = 'true'): string =>
+  `(SELECT tgrelid FROM pg_trigger WHERE tgname = '${OWN}' AND ${condition})`;
+
+/** DISABLE TRIGGER ends this state, and a plain ENABLE TRIGGER does not bring it back. */
+const FIRES_ALWAYS = `tgenabled = 'A'`;
+
+/** A session can take the role of a replica too. But unlike a replication worker, it runs a query. */
+const IS_OTHER_WRITER = `pg_catalog.current_query() IS NOT NULL OR pg_catalog.current_setting('session_replication_role') <> 'replica'`;
+
+/** Notices all writers in the cluster but the replication. pgcm puts no trigger on the source. */
 export async function watchWrites({ database, to }: Flow, lockTimeout = '0'): Promise<void> {
   if (to.side === 'source') return;
   for (const name of await to.list(
     database,
-    `SELECT oid::regclass::text FROM ${TABLES} c WHERE oid NOT IN ${WATCHED}`,
+    `SELECT oid::regclass::text FROM ${TABLES} c WHERE oid NOT IN ${triggered()}`,
   ))
     await to.rows(
       database,
       restoring(`SET LOCAL lock_timeout = '${lockTimeout}';
-        CREATE TRIGGER ${OWN} AFTER INSERT OR UPDATE OR DELETE ON ${name} FOR EACH ROW EXECUTE FUNCTION ${OWN}.void_proof()`),
+        CREATE TRIGGER ${OWN} AFTER INSERT OR UPDATE OR DELETE ON ${name} FOR EACH ROW WHEN (${IS_OTHER_WRITER}) EXECUTE FUNCTION ${OWN}.void_proof();
+        ALTER TABLE ${name} ENABLE ALWAYS TRIGGER ${OWN}`),
     );
 }
 
 /** Dropping a trigger locks its table, so this must happen before the clients come. */
-export async function unwatchWrites({ database, to }: Flow): Promise<void> {
+export async function unwatchWrites({ database, to }: Flow, condition?: string): Promise<void> {
   if (to.side === 'source') return;
-  for (const name of await to.list(database, `SELECT tgrelid::regclass::text FROM ${WATCHED} t`))
+  for (const name of await to.list(database, `SELECT tgrelid::regclass::text FROM ${triggered(condition)} t`))
     await to.rows(database, restoring(`DROP TRIGGER ${OWN} ON ${name}`));
-}
-
-interface ProofOptions {
-  /** The tables to consider. The default is all. */
-  readonly names?: readonly string[];
-  readonly warn?: (text: string) => void;
 }
 
 /**
  * Compares the tables and rows that have no proof, while the clients work.
+ * @param names the tables to consider. The default is all.
  * @returns what differs. The next copy renews those tables.
  */
 export async function proveTables(
   task: ImportTask,
   flow: Flow,
-  { names, warn }: ProofOptions,
+  names?: readonly string[],
 ): Promise<readonly RowsDiffer[]> {
   const { database, to } = flow;
-  if (to.side === 'cluster')
-    await to.rows(
-      database,
-      `UPDATE ${OWN}.tables SET proof = NULL WHERE relid IN (SELECT oid FROM ${TABLES} c) AND relid NOT IN ${WATCHED}`,
-    );
+  if (to.side === 'cluster') await voidProofs(flow, `relid NOT IN ${triggered(FIRES_ALWAYS)}`);
+  await unwatchWrites(flow, `NOT ${FIRES_ALWAYS}`);
   await watchWrites(flow);
-  const proofs = await cautiousProofs(flow, WHILE_CLIENTS_WORK, warn);
-  // A proof of release 0.4.0 has no trace yet.
-  await serversOf(flow).cluster.rows(
-    flow.database,
-    `UPDATE ${OWN}.tables SET proof = stamp FROM unnest($1::text[]) stamp WHERE proof = split_part(stamp, ';', 1)`,
-    proofs.map(({ stamp }) => stamp),
-  );
+  const proofs = await proofsOf(flow);
+  const swapped = proofs.filter(({ isSwapped }) => isSwapped);
+  if (swapped.length > 0)
+    await task.say(
+      `comparing ${namesOf(swapped)} in ${database} again, because their schemas may have swapped names. A GRANT on those schemas can look the same, so stop any job that repeats one`,
+    );
   const due = proofs.filter(
     ({ table, restless }) => restless?.length !== 0 && (names?.includes(table.name) ?? true),
   );
   const total = pagesOf(due);
   const differences: RowsDiffer[] = [];
   let done = 0;
-  for (const { table, stamp, trace, restless } of due) {
+  for (const { table, stamp, restless } of due) {
     const before = done;
     const onProgress = (share: number): Promise<void> =>
       task.progress(`${database} is compared`, (before + share * table.pages) / total);
     const keysLeft = table.key.length > 0 ? restless : undefined;
-    if (keysLeft === undefined) await record(flow, table.name, `proof = ${literal(`comparing${trace}`)}`);
+    if (keysLeft === undefined) await record(flow, table.name, `proof = 'comparing'`);
     // Some rows say nothing about a swap, so they leave the trace as it was.
     const proof = keysLeft === undefined ? literal(stamp) : 'proof';
     try {
@@ -217,25 +204,32 @@ export async function record(flow: Flow, name: string, change: string): Promise<
   );
 }
 
-/** Clients would wait for seconds while a larger table is compared. */
+/** Clients would wait for seconds while more is compared. */
 const MAX_PAUSE_PAGES = 8_192;
 
-const takeLong = (proofs: readonly TableProof[]): boolean => pagesOf(proofs) > MAX_PAUSE_PAGES;
+/** The sender's count of pages may be old, and leaves out TOAST. */
+async function takeLong({ database, to }: Flow, proofs: readonly TableProof[]): Promise<boolean> {
+  if (pagesOf(proofs) > MAX_PAUSE_PAGES) return true;
+  const sql = 'SELECT sum(pg_table_size(to_regclass(name))) / 8192 FROM unnest($1::text[]) name';
+  const names = proofs.map(({ table }) => table.name);
+  return Number(await to.value(database, sql, names)) > MAX_PAUSE_PAGES;
+}
 
 /**
  * What is left to compare in the pause: rows that never stood still, and tables that were just truncated or rewritten.
  * @throws StaleComparison if that would take long
  */
-export async function unprovenRows(flow: Flow, warn?: ProofOptions['warn']): Promise<readonly Unproven[]> {
-  const stale = (due: readonly TableProof[], cause: string): StaleComparison =>
-    new StaleComparison(
+export async function unprovenRows(flow: Flow): Promise<readonly Unproven[]> {
+  const proofs = await proofsOf(flow);
+  const due = proofs.filter(({ restless }) => restless === undefined);
+  if (due.length > 0 && (await takeLong(flow, due))) {
+    const cause = due.some(({ isSwapped }) => isSwapped)
+      ? 'changes to several schemas, such as GRANTs or renames'
+      : 'an ALTER or a rewrite';
+    throw new StaleComparison(
       `database ${flow.database}: the comparison of ${namesOf(due)} is out of date after ${cause}`,
     );
-  const proofs = await cautiousProofs(flow, IN_PAUSE, warn);
-  const swapped = proofs.filter(({ swap }) => swap === 'likely');
-  if (takeLong(swapped)) throw stale(swapped, 'changes to several schemas');
-  const large = proofs.filter((proof) => proof.restless === undefined && takeLong([proof]));
-  if (large.length > 0) throw stale(large, 'an ALTER or a rewrite');
+  }
   return proofs.flatMap(({ table, restless }) => {
     if (restless === undefined) return wholeOf(table);
     return restless.length === 0 ? [] : { table, keys: restless };

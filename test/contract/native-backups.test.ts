@@ -212,7 +212,9 @@ describe('backups of a native cluster', () => {
       readFileSync(join((await site.cluster.primary()).data, 'pgcm.conf'), 'utf8'),
       /archive_mode = 'on'/,
     );
-    assert.equal(await site.askCopy('latest', `${ROWS} WHERE id < (SELECT max(id) FROM marks)`), rows, time);
+    assert.match(await site.pgcm(3, 'restore', '--to', 'latest', '--yes'), /backups are off.*--accept-loss/);
+    const older = `${ROWS} WHERE id < (SELECT max(id) FROM marks)`;
+    assert.equal(await site.askCopy('latest', older, '--accept-loss'), rows, time);
     await writer.lostNothing(await site.cluster.primary());
   });
 });

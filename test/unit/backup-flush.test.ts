@@ -4,7 +4,7 @@ import { setTimeout } from 'node:timers/promises';
 import { lacksWalFor } from '../../src/domain/backup/backup-standing.js';
 import type { BackupNews, BackupPolicy, BackupState } from '../../src/domain/backup/backup.js';
 import { backupState } from '../../src/adapters/etcd/stores/operations/backup-records.js';
-import { stallWarning } from '../../src/cli/backup/ask.js';
+import { shortfallIn } from '../../src/cli/backup/newest-wal.js';
 import { silentLog } from '../../src/domain/log.js';
 import { Term, type TermOptions } from '../../src/operations/backup/term.js';
 import { monotonic } from '../../src/util/time/clock.js';
@@ -35,13 +35,13 @@ async function flush(filesAt: (second: number) => number) {
   while (!(await term.iterate({} as BackupPolicy, news, signal))) await setTimeout(5_000);
   assert.equal(states.at(-1)?.flushed, 'one');
   assert.equal(states.at(-1)?.flushing, undefined);
-  return { seconds: seconds(), states, switches, warning: stallWarning({ ...news, state: states.at(-1) }) };
+  return { seconds: seconds(), states, switches, why: shortfallIn({ ...news, state: states.at(-1) })?.why };
 }
 
 describe('a request to archive all WAL', () => {
   it('is answered in the same round if the archiver keeps up', async () => {
-    const { seconds, states, warning } = await flush((second) => 1 - second);
-    assert.equal(warning, '');
+    const { seconds, states, why } = await flush((second) => 1 - second);
+    assert.equal(why, undefined);
     assert.ok(seconds < 1.5 && states.length === 1, `${seconds} s`);
   });
 
@@ -53,21 +53,32 @@ describe('a request to archive all WAL', () => {
     assert.match(states[states.length >> 1]?.flushing ?? '', /^archiving the WAL: [45]\d % .* min.* left$/);
   });
 
-  it('is answered without the rest once the archiver has stalled, and the restore warns', async () => {
-    const { seconds, warning } = await flush((second) => Math.max(50, 100 - second));
-    assert.match(warning, /^WARNING: archiving has stalled, and 800MB .* may lack the newest commits/);
-    assert.ok(seconds >= 70 && seconds < 90, `${seconds} s`);
+  it('outlasts the 60 s for which the archiver sleeps after three failures', async () => {
+    const { seconds, why } = await flush((second) => (second < 65 ? 3 : 0));
+    assert.equal(why, undefined);
+    assert.ok(seconds >= 65, `${seconds} s`);
   });
 
-  it('makes the restore warn if it gets no answer', () =>
-    assert.match(stallWarning(undefined), /has not confirmed/));
+  it('is answered with a shortfall once the archiver has stalled', async () => {
+    const { seconds, why } = await flush((second) => Math.max(50, 100 - second));
+    assert.match(why ?? '', /^archiving has stalled, and 800MB /);
+    assert.ok(seconds >= 170 && seconds < 190, `${seconds} s`);
+  });
+
+  it('has a shortfall if it gets no answer', () =>
+    assert.match(shortfallIn(undefined)?.why ?? '', /has not confirmed/));
+
+  it('has a shortfall if PostgreSQL takes a missing file for archived', () => {
+    const state = { backups: [], gap: '000000010000000000000007' } as unknown as BackupState;
+    assert.match(shortfallIn({ requests: [], state })?.why ?? '', /lacks the WAL file 0+10+7$/);
+  });
 });
 
-it('a restore waits for the backlog only if the archive is known to lack its target', () => {
+it('a restore waits for the backlog unless the archive is known to have its target', () => {
   const ranges = [{ from: '2027-01-01T00:00:00.000Z', to: '2027-01-02T00:00:00.000Z' }];
   const state = { backups: [], ranges } as unknown as BackupState;
   const at = (time: string) => lacksWalFor({ kind: 'time', time: new Date(time) }, state);
   assert.deepEqual([at('2027-01-01T23:59:59Z'), at('2027-01-02T00:00:01Z')], [false, true]);
   assert.equal(lacksWalFor({ kind: 'end' }, state), true);
-  assert.equal(lacksWalFor({ kind: 'point', name: 'before' }, state), false);
+  assert.equal(lacksWalFor({ kind: 'point', name: 'before' }, state), true);
 });

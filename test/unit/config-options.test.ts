@@ -74,6 +74,7 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
     'one-way': 'true',
     'accept-new-types': 'true',
     'accept-differences': 'true',
+    'accept-loss': 'true',
     sql: 'true',
     'backup-every': '6h',
     'backup-time': '03:00',

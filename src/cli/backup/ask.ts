@@ -9,7 +9,6 @@ import { Latest } from '../../util/tasks/latest.js';
 import { requester, type Context, type Opened } from '../operations/request.js';
 import { progressLine } from '../../util/tasks/progress.js';
 import { coordinationStore } from '../../daemons/parts.js';
-import { formatSize } from '../../util/text/sizes.js';
 import { oneLine } from '../../domain/one-line.js';
 
 const answered: Readonly<Record<BackupRequest['kind'], (news: BackupNews) => string | undefined>> = {
@@ -44,17 +43,6 @@ export async function ask(
       : [open ? queueLine(latest, kind, [id, open.id]) : '', lineOf(latest, kind)];
   });
   return found && newsOf(found);
-}
-
-/** For the answer to a request of the kind `archive`. Empty if all WAL is archived. */
-export function stallWarning(news: BackupNews | undefined): string {
-  const left = news?.state?.unflushed;
-  if (news !== undefined && left === undefined) return '';
-  const what =
-    left === undefined
-      ? 'the primary has not confirmed that its WAL is archived'
-      : `archiving has stalled, and ${formatSize(left)} of WAL are only on the members`;
-  return `WARNING: ${what}. This restore may lack the newest commits. To see why, run: pgcm backup list\n`;
 }
 
 /**

@@ -2,12 +2,10 @@ import type { Own } from '../../operations/restore/route.js';
 import type { Repository } from '../../domain/backup/backup.js';
 import { describeSurplus } from '../../domain/backup/backup-retention.js';
 import { newsOf } from '../../domain/backup/backup-schedule.js';
-import { lacksWalFor } from '../../domain/backup/backup-standing.js';
 import { PgcmError } from '../../domain/errors.js';
 import { describeTarget, targetText, type Target } from '../../domain/backup/restore-target.js';
-import type { Milliseconds } from '../../domain/time.js';
 import { policyOf } from './backup.js';
-import { ask, stallWarning } from './ask.js';
+import { archiveNewestWal } from './newest-wal.js';
 import { restoreInto, startAgain } from './into.js';
 import { requireWholeSource, sourceKit } from './source.js';
 import { parseTarget, targetInWords } from './target.js';
@@ -25,9 +23,6 @@ import { backupStoreOf, entitlementStore } from '../../daemons/parts.js';
 import type { KindRequests } from '../../domain/operations/requests.js';
 
 type Context = CommandContext<'restore'>;
-
-/** A restore goes on without the last WAL if the primary shows no progress with it for this long. */
-const FLUSH_LIMIT: Milliseconds = 30_000;
 
 export const run: Command<'restore'> = (context) => unlessRefused(context, restore(context));
 
@@ -51,16 +46,7 @@ async function restore(context: Context): Promise<number> {
   const status = await withCluster(context, 'backup', async (opened) => {
     if (target === undefined) return config.undo ? undo(context, opened) : discard(context, opened);
     const policy = policyOf(opened.known.spec);
-    if (policy.isOn && opened.known.reports.some(({ primaryOf }) => primaryOf > 0)) {
-      const followsBacklog = lacksWalFor(target, newsOf(opened.known).state);
-      const news = await ask(
-        context,
-        opened,
-        { kind: 'archive', isFull: false, followsBacklog },
-        FLUSH_LIMIT,
-      );
-      if (followsBacklog) context.stderr.write(stallWarning(news));
-    }
+    await archiveNewestWal(context, opened, target);
     if (config.into === '') return restoreCluster(context, opened, target);
     repository = await backupStoreOf(opened.etcd).repository(policy.repository, context.signal);
     const reading = await entitlementStore(opened.etcd, config, context.log).read(context.signal);

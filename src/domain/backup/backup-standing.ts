@@ -29,9 +29,9 @@ export function coverageOf(state: BackupState | undefined): {
   return { ranges: ranges ?? backups.slice(0, 1).map(({ endedAt }) => ({ from: endedAt, to })), gap };
 }
 
-/** Whether a restore needs WAL that is not archived yet. For a restore point or an LSN, the state does not tell. */
+/** Whether a restore may need WAL that is not archived yet. For a restore point or an LSN, the state does not tell. */
 export function lacksWalFor(target: Target, state: BackupState | undefined): boolean {
-  if (target.kind !== 'time') return target.kind === 'end';
+  if (target.kind !== 'time') return true;
   return !coverageOf(state).ranges.some(({ to }) => Date.parse(to) > target.time.getTime());
 }
 

@@ -1,15 +1,15 @@
-import type { Milliseconds } from '../../domain/time.js';
 import { Meter, progressLine } from '../../util/tasks/progress.js';
+import { STALL_LIMIT } from '../../util/time/advancing.js';
 import { until } from '../../util/time/until.js';
 import type { LocalBackups } from './local.js';
-
-/** The restore then goes on without the last WAL. */
-const STALL_LIMIT: Milliseconds = 20_000;
 
 /** Long enough for an archiver without a backlog. The primary's other work for the backups waits meanwhile. */
 const POLLING = { what: 'waiting for the archiver', every: 100, limit: 3_000 };
 
-/** One request of the kind `archive`. It lasts while the backlog up to its WAL file shrinks. */
+/**
+ * One request of the kind `archive`. It lasts while the backlog up to its WAL file shrinks. The limit for a stall must
+ * outlast the 60 s for which PostgreSQL's archiver sleeps after three failures.
+ */
 export class Flush {
   readonly request: string;
   readonly #local: Pick<LocalBackups, 'switchWal' | 'unarchived'>;

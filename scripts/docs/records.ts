@@ -406,7 +406,7 @@ You upgrade one host at a time, so older and newer builds of pgcm share their da
 | the files in \`agent-state-dir\` | in the file \`format\` in that folder, as a number |
 | a follower's \`follower/record.json\` in that folder | in its field \`pgcm_follower\` |
 | a recovery kit | in its field \`pgcm_recovery_kit\`. A kit with a key file has format 2. |
-| \`pgcm-site.json\`, \`pgcm-successor.json\` and \`pgcm-heartbeat-HOST\` in a repository | in their fields \`pgcm_site\`, \`pgcm_successor\` and \`pgcm_heartbeat\` |
+| \`pgcm-site.json\`, \`pgcm-successor.json\`, \`pgcm-departed.json\` and \`pgcm-heartbeat-HOST\` in a repository | in their fields \`pgcm_site\`, \`pgcm_successor\`, \`pgcm_departed\` and \`pgcm_heartbeat\` |
 
 A release that only adds fields or files keeps the format. It raises the format only if an older build would misread the data.
 

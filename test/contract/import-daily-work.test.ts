@@ -144,7 +144,6 @@ describe("an application's daily work during an import", () => {
   });
 
   it('finds a swap among GRANTs that move rows of pg_namespace to other pages', async () => {
-    pair.psql('INSERT INTO b.t SELECT generate_series(100, 50000)');
     assert.match(await pair.run('switch', 'dry-run'), /^done/);
     pair.psql('DO $$ BEGIN FOR n IN 1..200 LOOP GRANT USAGE ON SCHEMA a, b TO PUBLIC; END LOOP; END $$');
     pair.psql(`${SWAP}; INSERT INTO a.t VALUES (6); ${SWAP}`);

@@ -49,7 +49,12 @@ export function sortedDump(
     maxBuffer: 2 ** 28,
   })
     .split('\n')
-    .filter((line) => !/^(--|$|\\(un)?restrict|CREATE TRIGGER pgcm_import |ALTER TABLE .* ENABLE ALWAYS TRIGGER pgcm_import;)/.test(line))
+    .filter(
+      (line) =>
+        !/^(--|$|\\(un)?restrict|CREATE TRIGGER pgcm_import |ALTER TABLE .* ENABLE ALWAYS TRIGGER pgcm_import;)/.test(
+          line,
+        ),
+    )
     .sort();
 }
 
@@ -131,7 +136,11 @@ export class ImportPair {
 
   /** @returns the result, and then the steps */
   async run(...flags: string[]): Promise<string> {
-    let operation = operationOf('import', { id: randomUUID(), target: 'a', flags: [...flags, 'max-pause:60000'] });
+    let operation = operationOf('import', {
+      id: randomUUID(),
+      target: 'a',
+      flags: [...flags, 'max-pause:60000'],
+    });
     const tell: ImportStore['tell'] = (_, change) =>
       Promise.resolve(void (operation = { ...operation, ...change(operation) }));
     await this.#local(tell).carryOut(operation, ['localhost'], new AbortController().signal);

@@ -80,7 +80,9 @@ describe('a difference that arises after a table was found equal', () => {
     const proofs = (): Promise<unknown> =>
       pair.ask('cluster', `SELECT string_agg(xmin || proof, ' ' ORDER BY relid) FROM pgcm_import.tables`);
     const earlier = await proofs();
-    pair.psql('INSERT INTO orders VALUES (1), (2); UPDATE orders SET id = 3 WHERE id = 1; DELETE FROM orders WHERE id = 2');
+    pair.psql(
+      'INSERT INTO orders VALUES (1), (2); UPDATE orders SET id = 3 WHERE id = 1; DELETE FROM orders WHERE id = 2',
+    );
     assert.match(await pair.run('switch'), /^done/);
     assert.equal(await proofs(), earlier);
   });

@@ -60,7 +60,11 @@ describe('a restore of the whole cluster', () => {
 
   it('takes all members back, makes a new backup, and can be undone', async () => {
     const present = await site.sql(ROWS);
-    await site.pgcm(0, 'restore', '--to', early.time, '--yes');
+    await site.sql('CREATE UNLOGGED TABLE cache AS SELECT 1');
+    assert.match(
+      await site.pgcm(0, 'restore', '--to', early.time, '--yes'),
+      /Unlogged tables lose their rows/,
+    );
     await allHave(early.rows);
     await site.until(
       'there is a new full backup',
@@ -69,6 +73,7 @@ describe('a restore of the whole cluster', () => {
     await site.pgcm(0, 'backup', 'verify');
     await site.pgcm(0, 'restore', '--undo', '--yes');
     await allHave(present);
+    assert.equal(await site.sql('SELECT count(*)::int FROM cache'), 0);
     await site.until('there is a third full backup', ({ backups }) => backups.length === 3);
     await site.pgcm(0, 'backup', 'verify');
   });

@@ -106,6 +106,7 @@ class Site {
     return {
       ...{ configure: nothing, tidy: nothing, archivedAt: nothing, warning: nothing },
       data: { dropPrepared: nothing },
+      depart: () => Promise.resolve(),
       isArchiving: () => true,
       archiver: () => ({ position: 0n, backlog: 0, problem: '' }),
       contents: () => ({ allBackups: all(), backups: all().slice(this.former) }),

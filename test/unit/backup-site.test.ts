@@ -4,6 +4,8 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, describe, it, type TestContext } from 'node:test';
 import {
+  announceDeparture,
+  DEPARTURE,
   heartbeatName,
   requireSilence,
   type HeartbeatFiles,
@@ -115,11 +117,22 @@ describe('the presence of a cluster in its repository', () => {
     await assert.rejects(requireSilence(files, 'new1', never), /no space left.*--force/);
   });
 
+  it('may go on elsewhere after a departure, until a heartbeat follows', async (test) => {
+    const files = new FakeRepository();
+    await announceDeparture(files, 'pg01', never);
+    start(test, files, { known: () => undefined });
+    await stays(() => files.files.has(DEPARTURE), 100);
+    await assert.rejects(requireSilence(files, 'new1', never), /turned off its backups.*newest kit.*--force/);
+    start(test, files);
+    await eventually(() => !files.files.has(DEPARTURE));
+  });
+
   it('writes nothing while backups are off, or into an empty mount point', async (test) => {
     const [off, empty] = [new FakeRepository(), new FakeRepository()];
     empty.files.clear();
     start(test, off, { known: knownWith(false) });
     start(test, empty);
+    await assert.rejects(announceDeparture(empty, 'pg01', never), /not mounted/);
     await stays(() => off.files.size === 1 && empty.files.size === 0, 100);
   });
 

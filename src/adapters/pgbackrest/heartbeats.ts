@@ -24,6 +24,9 @@ export const heartbeatName = (host: string): string => PREFIX + host.replace(/[^
 
 export const isHeartbeat = (name: string): boolean => name.startsWith(PREFIX) && !name.includes('.');
 
+/** A cluster leaves this file when it turns its backups off, or moves them. Silence then says nothing about its life. */
+export const DEPARTURE = 'pgcm-departed.json';
+
 /** How far a cluster has written. With this, a follower can tell a source that fails to archive from an idle one. */
 export interface WrittenWal {
   readonly system: string;
@@ -61,6 +64,27 @@ export function heartbeatsIn(signs: string): readonly z.infer<typeof heartbeat>[
 
 export type HeartbeatFiles = Pick<PgBackRest, 'list' | 'readText' | 'writeText' | 'remove' | 'inventory'>;
 
+/** pgBackRest would also write into an empty mount point, or create a folder that is gone. */
+export async function listRepository(
+  files: HeartbeatFiles,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, Date>> {
+  const found = await files.list('', signal);
+  if (found.has('archive')) return found;
+  throw new PgcmError('unavailable', 'the repository is empty, or is not mounted. See: pgcm backup list');
+}
+
+/** Only the file's presence counts. The next heartbeat of any cluster removes it. */
+export async function announceDeparture(
+  files: HeartbeatFiles,
+  member: string,
+  signal: AbortSignal,
+): Promise<void> {
+  if ((await listRepository(files, signal)).has(DEPARTURE)) return;
+  const record = { pgcm_departed: 1, member, at: new Date().toISOString() };
+  await files.writeText(DEPARTURE, `${JSON.stringify(record)}\n`, signal);
+}
+
 interface SilenceWatch {
   readonly limit?: Milliseconds;
   readonly every?: Milliseconds;
@@ -71,7 +95,7 @@ interface SilenceWatch {
 /**
  * Watches the repository for new heartbeats and new WAL.
  * @param member the host that wants to take the repository over
- * @throws PgcmError `refused` if a cluster may be using it
+ * @throws PgcmError `refused` if a cluster may be using it, or has gone on without it
  */
 export async function requireSilence(
   files: HeartbeatFiles,
@@ -79,6 +103,14 @@ export async function requireSilence(
   signal: AbortSignal,
   { limit = SILENCE, every = POLL_INTERVAL, seen }: SilenceWatch = {},
 ): Promise<void> {
+  const departed = (await files.list('', signal)).get(DEPARTURE);
+  if (departed !== undefined)
+    throw new PgcmError(
+      'refused',
+      `nothing was restored on ${member}: the old cluster turned off its backups to this repository at ${departed.toISOString()}, or moved them. ` +
+        'It may still run, and its later commits are not here. After a move, use its newest kit. ' +
+        'If it is gone for good, and this repository is the newest, add --force',
+    );
   const probe = `pgcm-probe-${randomUUID()}` as const;
   try {
     await files.writeText(probe, 'pgcm\n', signal);

@@ -44,7 +44,9 @@ export async function archiveNewestWal(
       `nothing was restored, because the archive may lack the newest commits: ${why}. ${cure}. To restore without those commits, add --accept-loss`,
     );
   const result =
-    target.kind === 'end' ? 'This restore may lack the newest commits' : 'The archive may end before the target';
+    target.kind === 'end'
+      ? 'This restore may lack the newest commits'
+      : 'The archive may end before the target';
   stderr.write(`Warning: ${oneLine(why)}. ${result}. ${cure}\n`);
 }
 

@@ -24,6 +24,9 @@ import type { KindRequests } from '../../domain/operations/requests.js';
 
 type Context = CommandContext<'restore'>;
 
+/** Data always starts as a standby's, which resets unlogged relations. */
+const KEPT = `Unlogged tables lose their rows for good. The rest of the present data is kept until you run: pgcm restore --discard`;
+
 export const run: Command<'restore'> = (context) => unlessRefused(context, restore(context));
 
 async function restore(context: Context): Promise<number> {
@@ -60,7 +63,7 @@ async function restore(context: Context): Promise<number> {
 
 function restoreCluster(context: Context, opened: Opened, target: Target): Promise<number> {
   const loss = `The whole cluster goes back to ${targetInWords(target)}. All databases lose every commit after that, including those made during the restore.
-The present data is kept until you run: pgcm restore --discard`;
+${KEPT}`;
   const again =
     opened.known.spec?.restored === undefined
       ? ''
@@ -78,7 +81,7 @@ function undo(context: Context, opened: Opened): Promise<number> {
   if (restored === undefined)
     throw new PgcmError('refused', 'there is no restore to undo, or its old data was discarded');
   const loss = `The cluster returns to the data that it had before the restore or undo at ${localTime(new Date(restored.at))}. All databases lose every commit since then.
-The present data is kept until you run: pgcm restore --discard`;
+${KEPT}`;
   return confirmed(
     context,
     opened,

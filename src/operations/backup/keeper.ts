@@ -12,6 +12,7 @@ import {
 } from '../../domain/backup/backup-schedule.js';
 import type { Coordination, MemberReport } from '../../domain/cluster/coordination.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
+import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import { running, type Journal, mayBeOfKind } from '../../domain/operations/operation.js';
@@ -54,6 +55,8 @@ export class BackupKeeper implements Service {
   readonly #wake = new WakeUp();
   readonly #jobs: Jobs;
   #configured = '';
+  /** Where the backups went at the last iteration, if they were on. */
+  #location: string | undefined;
   #role: { readonly key: string; readonly since: Milliseconds; term?: Term } | undefined;
   /** When archiving last had a good reason not to be in effect. */
   #excusedAt: Milliseconds = -Infinity;
@@ -133,6 +136,7 @@ export class BackupKeeper implements Service {
   /** @returns the time until the next iteration */
   async #iterate(known: Coordination, policy: BackupPolicy, signal: AbortSignal): Promise<Milliseconds> {
     const local = await this.#options.local();
+    await this.#departIfLeft(local, policy, signal);
     const wanted = JSON.stringify([policy.repository, policy.keep, policy.toolOptions]);
     if (wanted !== this.#configured) {
       await local.configure(policy, signal);
@@ -166,6 +170,17 @@ export class BackupKeeper implements Service {
       lastSlot(policy, Date.now()) + policy.every - Date.now(),
       policy.verifyEvery || superviseRounds.backups,
     );
+  }
+
+  async #departIfLeft(local: LocalBackups, policy: BackupPolicy, signal: AbortSignal): Promise<void> {
+    const former = this.#location;
+    this.#location = policy.isOn ? policy.location : undefined;
+    if (former === undefined || former === this.#location) return;
+    await local.depart(signal).catch((error: unknown) => {
+      signal.throwIfAborted();
+      const text = `pgcm could not note in ${former} that this cluster has left it. A restore from there lacks all later commits`;
+      this.#options.log.warn(events.backupError, { error: describeError(error) }, text);
+    });
   }
 
   #startVerification(local: LocalBackups, policy: BackupPolicy, signal: AbortSignal): void {

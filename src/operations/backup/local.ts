@@ -29,6 +29,7 @@ import { ifExists } from '../../util/files/if-exists.js';
 import { roundedSize } from '../../util/text/sizes.js';
 import { expire } from './expiry.js';
 import { GapWatch } from './gaps.js';
+import { announceDeparture } from '../../adapters/pgbackrest/heartbeats.js';
 import { labelZone } from '../../adapters/pgbackrest/labels.js';
 import { MemberData } from '../restore/member-data.js';
 import type { Contents } from '../../adapters/pgbackrest/contents.js';
@@ -74,6 +75,14 @@ export class LocalBackups {
 
   async configure(policy: BackupPolicy, signal: AbortSignal): Promise<void> {
     await this.#tool.configure(await this.#store.repository(policy.repository, signal), policy);
+  }
+
+  /** Call this before `configure` names another repository. A dead repository is a reason to leave, so this has a limit. */
+  depart(signal: AbortSignal): Promise<void> {
+    const { member } = this.#options;
+    return runWithDeadline(`writing to the repository on ${member}`, FILE_LIMIT, signal, (on) =>
+      announceDeparture(this.#tool, member, on),
+    );
   }
 
   /** After a major upgrade, or the way back from one, the repository must take the WAL of the new system. */

@@ -1,5 +1,4 @@
 import type { Coordination, ListedMember } from '../../domain/cluster/coordination.js';
-import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Spec } from '../../domain/operations/spec.js';
@@ -10,9 +9,11 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import {
   BEAT_INTERVAL,
+  DEPARTURE,
   heartbeatName,
   heartbeatText,
   isHeartbeat,
+  listRepository,
   type HeartbeatFiles,
   type WrittenWal,
 } from '../../adapters/pgbackrest/heartbeats.js';
@@ -96,6 +97,10 @@ export class Presence implements Service {
       this.#warnOfStrangers(this.#seen.files, found);
     this.#seen = { repository, files: found };
     await files.writeText(heartbeatName(self.host), heartbeatText(self.name, writtenWal(answer?.())), signal);
+    // The spec may have changed during this beat, and a member without etcd may have missed the change.
+    const { backup } = known()?.spec ?? {};
+    if (found.has(DEPARTURE) && backup?.isOn === true && backup.repository === repository)
+      await files.remove(DEPARTURE, signal);
     return this.#pace.beat;
   }
 
@@ -171,14 +176,4 @@ function writtenWal(answer: LocalAnswer | undefined): WrittenWal | undefined {
   if (answer === undefined || (answer.inRecovery && !answer.receives)) return undefined;
   const { system, position, inRecovery, timeline, received = 0 } = answer;
   return { system, position, timeline: inRecovery ? received : timeline };
-}
-
-/** pgBackRest would also write into an empty mount point, or create a folder that is gone. */
-async function listRepository(
-  files: HeartbeatFiles,
-  signal: AbortSignal,
-): Promise<ReadonlyMap<string, Date>> {
-  const found = await files.list('', signal);
-  if (found.has('archive')) return found;
-  throw new PgcmError('unavailable', 'the repository is empty, or is not mounted. See: pgcm backup list');
 }

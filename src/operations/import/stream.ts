@@ -115,7 +115,11 @@ export async function enableSubscription({ database, to }: Flow): Promise<void> 
 
 /** When the cluster's apply worker began. Undefined if none runs. */
 export const workerStart = ({ database, to }: Flow): Promise<string | undefined> =>
-  to.value(database, `SELECT (SELECT backend_start::text FROM pg_stat_get_activity(w.pid)) FROM ${WORKER} AND w.pid IS NOT NULL`, database);
+  to.value(
+    database,
+    `SELECT (SELECT backend_start::text FROM pg_stat_get_activity(w.pid)) FROM ${WORKER} AND w.pid IS NOT NULL`,
+    database,
+  );
 
 /** Disables the cluster's subscription, and returns when its worker has ended. */
 export async function stopSubscription({ database, to }: Flow, signal: AbortSignal): Promise<void> {

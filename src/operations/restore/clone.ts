@@ -22,8 +22,7 @@ const SCHEDULES = `
 const SUBSCRIPTIONS = `SELECT format('ALTER SUBSCRIPTION %I DISABLE; ALTER SUBSCRIPTION %1$I SET (slot_name = NONE)', subname) AS statement,
   subname::text AS name FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = current_database()`;
 
-const DATABASES =
-  'SELECT datname::text AS name FROM pg_database WHERE datconnlimit <> -2 ORDER BY 1';
+const DATABASES = 'SELECT datname::text AS name FROM pg_database WHERE datconnlimit <> -2 ORDER BY 1';
 
 /** `pgcm init` gives pgcm_proxy a new password later. */
 const OWN_ROLES = `SELECT rolname::text AS name FROM pg_authid WHERE rolname IN ('pgcm_proxy', 'pgcm_import')`;

@@ -132,7 +132,11 @@ const stampOf = async (flow: Flow, sql: string, onSender = sql): Promise<string>
  * counts renames too, because a session may report them only when the pause ends it.
  */
 export const catalogStamp = (flow: Flow): Promise<string> =>
-  stampOf(flow, `${CATALOG_STAMP} || concat(${subscriptionVersion(flow)})`, `${CATALOG_STAMP} || concat(${SCHEMA_RENAMES})`);
+  stampOf(
+    flow,
+    `${CATALOG_STAMP} || concat(${subscriptionVersion(flow)})`,
+    `${CATALOG_STAMP} || concat(${SCHEMA_RENAMES})`,
+  );
 
 /** Changes only if a definition ends up different. It takes longer. On the way back, comments may differ. */
 export const schemaStamp = (flow: Flow): Promise<string> =>

@@ -91,7 +91,11 @@ const witnessOf = async ({ operation }: ImportTask, flow: Flow): Promise<string 
 
 /** Voids the proofs of earlier commands, unless they have the same witness as this one. */
 export async function voidUnwitnessed(task: ImportTask, flow: Flow): Promise<void> {
-  await voidProofs(flow, `NOT EXISTS (SELECT FROM ${OWN}.witness WHERE name = $1)`, await witnessOf(task, flow));
+  await voidProofs(
+    flow,
+    `NOT EXISTS (SELECT FROM ${OWN}.witness WHERE name = $1)`,
+    await witnessOf(task, flow),
+  );
   await recordWitness(task, flow);
 }
 

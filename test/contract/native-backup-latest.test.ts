@@ -22,7 +22,7 @@ describe('a restore to latest', () => {
     await site.until('there is a backup', ({ backups }) => backups.length > 0);
   });
   after(() => {
-    chmodArchive('u+w');
+    execFileSync('chmod', ['-R', 'u+w', site.folder]);
     return site.remove();
   });
 

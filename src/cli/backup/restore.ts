@@ -2,12 +2,10 @@ import type { Own } from '../../operations/restore/route.js';
 import type { Repository } from '../../domain/backup/backup.js';
 import { describeSurplus } from '../../domain/backup/backup-retention.js';
 import { newsOf } from '../../domain/backup/backup-schedule.js';
-import { lacksWalFor } from '../../domain/backup/backup-standing.js';
 import { PgcmError } from '../../domain/errors.js';
 import { describeTarget, targetText, type Target } from '../../domain/backup/restore-target.js';
-import type { Milliseconds } from '../../domain/time.js';
 import { policyOf } from './backup.js';
-import { ask, stallWarning } from './ask.js';
+import { archiveNewestWal } from './newest-wal.js';
 import { restoreInto, startAgain } from './into.js';
 import { requireWholeSource, sourceKit } from './source.js';
 import { parseTarget, targetInWords } from './target.js';
@@ -26,8 +24,8 @@ import type { KindRequests } from '../../domain/operations/requests.js';
 
 type Context = CommandContext<'restore'>;
 
-/** A restore goes on without the last WAL if the primary shows no progress with it for this long. */
-const FLUSH_LIMIT: Milliseconds = 30_000;
+/** Data always starts as a standby's, which resets unlogged relations. */
+const KEPT = `Unlogged tables lose their rows for good. The rest of the present data is kept until you run: pgcm restore --discard`;
 
 export const run: Command<'restore'> = (context) => unlessRefused(context, restore(context));
 
@@ -51,16 +49,7 @@ async function restore(context: Context): Promise<number> {
   const status = await withCluster(context, 'backup', async (opened) => {
     if (target === undefined) return config.undo ? undo(context, opened) : discard(context, opened);
     const policy = policyOf(opened.known.spec);
-    if (policy.isOn && opened.known.reports.some(({ primaryOf }) => primaryOf > 0)) {
-      const followsBacklog = lacksWalFor(target, newsOf(opened.known).state);
-      const news = await ask(
-        context,
-        opened,
-        { kind: 'archive', isFull: false, followsBacklog },
-        FLUSH_LIMIT,
-      );
-      if (followsBacklog) context.stderr.write(stallWarning(news));
-    }
+    await archiveNewestWal(context, opened, target);
     if (config.into === '') return restoreCluster(context, opened, target);
     repository = await backupStoreOf(opened.etcd).repository(policy.repository, context.signal);
     const reading = await entitlementStore(opened.etcd, config, context.log).read(context.signal);
@@ -74,7 +63,7 @@ async function restore(context: Context): Promise<number> {
 
 function restoreCluster(context: Context, opened: Opened, target: Target): Promise<number> {
   const loss = `The whole cluster goes back to ${targetInWords(target)}. All databases lose every commit after that, including those made during the restore.
-The present data is kept until you run: pgcm restore --discard`;
+${KEPT}`;
   const again =
     opened.known.spec?.restored === undefined
       ? ''
@@ -92,7 +81,7 @@ function undo(context: Context, opened: Opened): Promise<number> {
   if (restored === undefined)
     throw new PgcmError('refused', 'there is no restore to undo, or its old data was discarded');
   const loss = `The cluster returns to the data that it had before the restore or undo at ${localTime(new Date(restored.at))}. All databases lose every commit since then.
-The present data is kept until you run: pgcm restore --discard`;
+${KEPT}`;
   return confirmed(
     context,
     opened,

@@ -1,3 +1,4 @@
+import { whyBarred } from '../domain/checks/sort-order.js';
 import type { Milliseconds } from '../domain/time.js';
 import { holdsClients } from '../domain/operations/upgrade.js';
 import { backupSetup } from './kinds/backup-setup.js';
@@ -54,7 +55,7 @@ const NEED_NO_PRIMARY: readonly OperationKind[] = ['configure', 'import', 'resto
 
 /** Chooses the next step of an operation. It depends only on `world`, so any member can continue at any time. */
 export function plan(world: World): Next {
-  const next = unlessRemoved(world, choose(world));
+  const next = unlessBarred(world, unlessRemoved(world, choose(world)));
   const { operation } = world;
   // "Refused" promises that nothing is changed. But this restart follows a change that is stored.
   const followsChange =
@@ -79,6 +80,22 @@ function unlessRemoved(world: World, next: Next): Next {
         'stopped',
         `${named(removed)} was removed from the cluster. The steps so far stay in effect. See: pgcm status`,
       );
+}
+
+/** Ends an operation before it stops the primary, if the member that must then be promoted is barred by its sort order. */
+function unlessBarred(world: World, next: Next): Next {
+  if (next.kind !== 'step' || next.operation.phase === world.operation.phase) return next;
+  const { member } =
+    next.operation.orders.find(
+      ({ kind, member }) =>
+        kind === 'restart-primary' ||
+        kind === 'prepare' ||
+        (kind === 'vouch' && member === world.spec.upgraded?.reserve),
+    ) ?? {};
+  const why = member && whyBarred(world, member, reportOf(world, member)?.sortsOtherwise);
+  if (why === undefined) return next;
+  const result = world.operation.phase === 'begin' ? 'refused' : 'stopped';
+  return end(result, `${member} would have to become the primary after a start, but ${why}`);
 }
 
 /** What an operation does instead of its next step, if another job is in the way of that. */

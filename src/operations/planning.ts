@@ -1,6 +1,7 @@
 import type { MemberReport } from '../domain/cluster/coordination.js';
 import type { Entitlement } from '../domain/replication/entitlement.js';
 import type { LayoutUse } from '../domain/checks/layout.js';
+import type { SortOrder } from '../domain/checks/sort-order.js';
 import type {
   Answer,
   Operation,
@@ -34,6 +35,7 @@ export interface World<O = Operation> {
   /** The standbys that may be promoted. */
   readonly entitled: readonly string[];
   readonly isStrict: boolean;
+  readonly sortOrder?: SortOrder | undefined;
   /** Whether the whole cluster is in maintenance mode. */
   readonly maintenance: boolean;
   /** A waiting operation for which this one must end, because this one is a dry run or is stuck. */

@@ -181,6 +181,7 @@ export class OperationRunner implements Service {
       record,
       reports,
       maintenance,
+      sortOrder: known.sortOrder,
       members: members.map(({ name }) => name),
       primary: works ? (record?.primary ?? '') : '',
       lastPrimary: record?.primary ?? '',

@@ -2,6 +2,10 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { withConnection } from '../../src/adapters/postgres/client/connection.js';
 import { PostgresCollations } from '../../src/adapters/postgres/data/collations.js';
+import { allowingToDiffer } from '../../src/domain/checks/sort-order.js';
+import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
+import { sortObstacles } from '../../src/operations/upgrade/survey.js';
+import { BINARIES } from './binaries.js';
 import type { Member } from './server-member.js';
 import { Members } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
@@ -43,6 +47,17 @@ describe('the collations that a server uses', () => {
     assert.deepEqual((await collations.inUse(never)).used, []);
     await inShop('CREATE INDEX ON public.t (name COLLATE public.german)');
     assert.deepEqual((await collations.inUse(never)).used, ['icu']);
+  });
+
+  it('a major upgrade to a server with another ICU needs consent', async () => {
+    const tools = { options: primary.options, signal: never, program: () => Promise.resolve(`${BINARIES}/postgres`) };
+    const same = { ...(await collations.running(never)), ...(await collations.inUse(never)) };
+    const older = { ...same, icu: '1' };
+    const obstacles = async (sortOrder: typeof same, spec = EMPTY_SPEC): Promise<string> =>
+      (await sortObstacles(tools, { version: 99, sorting: { sortOrder, spec } })).join();
+    assert.match(await obstacles(older), /ICU \d+ instead of 1,.*pgcm member set pg01 sort-order=any/);
+    assert.equal(await obstacles(older, allowingToDiffer(EMPTY_SPEC, 'pg01', older)), '');
+    assert.equal(await obstacles(same), '');
   });
 
   it('a database is stale from a change of the version until the administrator has refreshed it', async () => {

@@ -711,9 +711,11 @@ describe('a member that sorts text differently', () => {
     assert.equal((await host.look()).sortsOtherwise, 'glibc');
   });
 
-  it('becomes the primary again if it was the last one', async () => {
+  it('is not promoted either if it was the last primary', async () => {
     const host = await new Host('pg01').begin();
     [host.role, host.sorting] = [standby, barred];
+    assert.equal(await host.decides(), 'sort-order');
+    host.sorting = { ...barred, barred: undefined };
     assert.equal(await host.decides(), 'lost');
   });
 });

@@ -11,6 +11,14 @@ import { sortVerdict, type SortOrder } from '../../src/domain/checks/sort-order.
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { topology as record } from '../../src/adapters/etcd/stores/cluster/topology-store.js';
 import { viewOf } from '../../src/member/publish/topology-view.js';
+import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
+import { sortOrderRecord } from '../../src/adapters/etcd/stores/cluster/sort-order-store.js';
+import { careKeys, keys } from '../../src/adapters/etcd/stores/keys.js';
+import type { Upgraded } from '../../src/domain/operations/upgrade-state.js';
+import { plan } from '../../src/operations/plan.js';
+import type { World } from '../../src/operations/planning.js';
+import { planFor, readKeys, type RecoveryDecision } from '../../src/operations/recovery/plan.js';
+import { operationOf } from '../support/operations.js';
 
 const debian12 = { glibc: '2.36', icu: '72' };
 const debian13 = { glibc: '2.41', icu: '76' };
@@ -108,5 +116,44 @@ describe('a member with other libraries than the primary', () => {
       [readers({ sortsOtherwise: 'glibc' }), readers(undefined), readers({})],
       [[], [], ['b']],
     );
+  });
+});
+
+describe('an operation that would start and promote a member with another sort order', () => {
+  const sortOrder = order(['glibc']);
+  const reserved = { ...EMPTY_SPEC, upgraded: { reserve: 'a' } as Upgraded };
+  const report = { name: 'a', state: 'primary', sortsOtherwise: 'glibc 2.41 instead of 2.36' } as MemberReport;
+  const world = {
+    ...{ sortOrder, members: ['a'], reports: [report], entitled: [], primary: 'a', lastPrimary: 'a' },
+    ...{ maintenance: false, waited: 0, late: 0 },
+  } as unknown as World;
+
+  for (const [operation, spec, result] of [
+    [operationOf('restart', { phase: 'next', flags: ['force'], todo: ['a'] }), EMPTY_SPEC, 'stopped'],
+    [operationOf('restore', { phase: 'begin' }), EMPTY_SPEC, 'refused'],
+    [operationOf('upgrade', { phase: 'begin', flags: ['back'] }), reserved, 'refused'],
+  ] as const)
+    it(`${operation.kind}: ends while the primary still runs, unless that is allowed`, () => {
+      const next = plan({ ...world, operation, spec });
+      assert.ok(next.kind === 'end', next.kind);
+      assert.equal(next.result, result);
+      assert.match(next.message, /pgcm member set a sort-order=any/);
+      assert.equal(plan({ ...world, operation, spec: withSortOrder(spec, 'a', 'any', sortOrder) }).kind, 'step');
+    });
+
+  it('a recovery allows the promotion of a survivor whose difference the administrator has confirmed', () => {
+    const old = { system: '7', counter: 1, primary: 'b', timeline: 1, highest: 1, claim: undefined };
+    const all = [
+      [keys.entitlement, entitlement.stored({ ...old, entitled: new Map([['b', 0n]]) })],
+      [careKeys.sortOrder, sortOrderRecord.stored(sortOrder)],
+    ] as const;
+    const isBarred = (sortsOtherwise: boolean): boolean => {
+      const { puts } = planFor({
+        ...{ self: { name: 'a', host: 'a' } as RecoveryDecision['self'], all, lost: [], seen: [], now: new Date() },
+        ...{ data: { system: '7', lineage: [] }, replaced: undefined, authorityKey: undefined, sortsOtherwise },
+      });
+      return sortVerdict({ sortOrder, spec: readKeys(puts, 'a').spec }, 'a', debian13)?.barred !== undefined;
+    };
+    assert.deepEqual([isBarred(true), isBarred(false)], [false, true]);
   });
 });

@@ -5,7 +5,7 @@ import { PgcmError } from '../../domain/errors.js';
 import { SHORTEST_SILENCE } from '../../domain/cluster/host-probe.js';
 import { SETTING_NAME } from '../../domain/operations/spec-rules.js';
 import { MAX_PRIORITY, memberIn, withMember, without, type Spec } from '../../domain/operations/spec.js';
-import { describeVersions, type SortOrder } from '../../domain/checks/sort-order.js';
+import { allowingToDiffer, type SortOrder } from '../../domain/checks/sort-order.js';
 import { didYouMean, suggest } from '../../config/suggest.js';
 import { formatDuration } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -124,5 +124,5 @@ export function withSortOrder(spec: Spec, member: string, value: string, order: 
   }
   if (order === undefined)
     throw wrong('sort-order: the primary has not stored its sort order, so no member differs from it');
-  return withMember(spec, member, { mayDifferFrom: describeVersions(order) });
+  return allowingToDiffer(spec, member, order);
 }

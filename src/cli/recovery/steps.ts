@@ -63,6 +63,7 @@ export function decidingStep(given: Recovering, found: Findings, onPlan: (plan: 
         seen,
         lost: lostIn(situation),
         data: ownData.parse(JSON.parse(sealed)),
+        sortsOtherwise: found.sortsOtherwise !== undefined,
         now: new Date(),
         replaced: typeof from === 'bigint' ? undefined : { ...from, url: clientUrl(self.address) },
         authorityKey: (await readAuthority(system))?.key,

@@ -1,4 +1,4 @@
-import { memberIn, type Spec } from '../operations/spec.js';
+import { memberIn, withMember, type Spec } from '../operations/spec.js';
 
 /** The libraries that PostgreSQL uses to sort text. An index that one version has built can be wrong for another. */
 export const sortLibraries = ['glibc', 'icu'] as const;
@@ -50,19 +50,39 @@ export interface SortVerdict {
   readonly barred: string | undefined;
 }
 
+export interface SortPolicy {
+  readonly sortOrder?: SortOrder | undefined;
+  readonly spec?: Spec | undefined;
+}
+
+/** Allows the promotion of a member that differs from `order`. The permission ends with that order. */
+export const allowingToDiffer = (spec: Spec, member: string, order: SortOrder): Spec =>
+  withMember(spec, member, { mayDifferFrom: describeVersions(order) });
+
+/**
+ * Why a member must not be promoted. Undefined if it sorts as the primary does, or if an administrator has allowed it.
+ * @param difference see `sortDifference`
+ */
+export function whyBarred(
+  { sortOrder, spec }: SortPolicy,
+  member: string,
+  difference: string | undefined,
+): string | undefined {
+  if (sortOrder === undefined || difference === undefined) return undefined;
+  if (memberIn(spec, member).mayDifferFrom === describeVersions(sortOrder)) return undefined;
+  const advice = `Read "Sort order" in docs/updates.md. To allow its promotion, run: pgcm member set ${member} sort-order=any`;
+  return `it sorts text with ${difference}, so its indexes could give wrong answers. ${advice}`;
+}
+
 /**
  * Undefined if the member sorts as the primary does.
  * @param own the versions of the running server and the installed ones, because it can restart at any time
  */
 export function sortVerdict(
-  { sortOrder, spec }: { readonly sortOrder?: SortOrder; readonly spec?: Spec },
+  policy: SortPolicy,
   member: string,
   ...own: readonly SortVersions[]
 ): SortVerdict | undefined {
-  const [difference] = own.flatMap((versions) => sortDifference(sortOrder, versions) ?? []);
-  if (sortOrder === undefined || difference === undefined) return undefined;
-  const isAllowed = memberIn(spec, member).mayDifferFrom === describeVersions(sortOrder);
-  const advice = `Read "Sort order" in docs/updates.md. To allow its promotion, run: pgcm member set ${member} sort-order=any`;
-  const why = `it sorts text with ${difference}, so its indexes could give wrong answers. ${advice}`;
-  return { difference, barred: isAllowed ? undefined : why };
+  const [difference] = own.flatMap((versions) => sortDifference(policy.sortOrder, versions) ?? []);
+  return difference === undefined ? undefined : { difference, barred: whyBarred(policy, member, difference) };
 }

@@ -151,8 +151,8 @@ export class Observer {
       (local.state === 'primary' ? !(await this.#options.lacksStandby(signal)) : local.streams);
     const fitness = local.state === 'standby' || local.state === 'primary' ? this.#options.fitness() : {};
     const sorting = this.#options.sorting?.();
-    // A primary that returns is no worse than it would be without pgcm.
-    const barred = record?.primary === member ? undefined : sorting?.barred;
+    // A running primary keeps the libraries that it has loaded. After a restart, it is barred like any other member.
+    const barred = local.state === 'primary' ? undefined : sorting?.barred;
     const isConfirmed = record?.primary === member && record.timeline === local.timeline;
     // An empty folder proves nothing, because its disk may only be unmounted.
     const isDiscarded = local.state === 'unfinished' && !this.hasOwnChanges;

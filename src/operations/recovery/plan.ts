@@ -4,7 +4,7 @@ import type { Entitlement, SeenRecord } from '../../domain/replication/entitleme
 import { PgcmError } from '../../domain/errors.js';
 import { UNKNOWN_HOST, type Removal } from '../../domain/cluster/hosts.js';
 import type { LostHost, RecoveryNotice } from '../../domain/replication/recovery.js';
-import { memberIn, withMember, type Spec } from '../../domain/operations/spec.js';
+import { EMPTY_SPEC, memberIn, withMember, type Spec } from '../../domain/operations/spec.js';
 import { listedMember } from '../../adapters/etcd/stores/cluster/coordination-store.js';
 import { entitlement } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
 import { enrolmentKey, removal, removalKey } from '../../adapters/etcd/stores/hosts/host-store.js';
@@ -12,7 +12,7 @@ import { careKeys, keys, memberKeys, operationKeys, recoveryKeys } from '../../a
 import { clusterSpec, operationRecord } from '../../adapters/etcd/stores/operations/operation-records.js';
 import { sortOrderRecord } from '../../adapters/etcd/stores/cluster/sort-order-store.js';
 import type { StoredRecord } from '../../adapters/etcd/stores/stored-record.js';
-import type { SortOrder } from '../../domain/checks/sort-order.js';
+import { allowingToDiffer, type SortOrder } from '../../domain/checks/sort-order.js';
 import { storedKeys, type StoredKeys } from './etcd-copy.js';
 import { noticeIn, signNotice } from './notices.js';
 import type { Sighting } from './verdict.js';
@@ -91,6 +91,8 @@ export interface RecoveryDecision {
   readonly replaced:
     | { readonly cluster: string; readonly url: string; readonly apps: readonly string[] }
     | undefined;
+  /** The survivor has another sort order, and the administrator has confirmed the recovery in spite of that. */
+  readonly sortsOtherwise: boolean;
   readonly authorityKey: string | undefined;
   readonly now: Date;
 }
@@ -107,10 +109,7 @@ export function planFor(decision: RecoveryDecision): Omit<RecoveryPlan, 'isStric
     identity: member?.host ?? UNKNOWN_HOST,
     address: member?.address ?? '',
   }));
-  const spec =
-    memberIn(known.spec, self.name).maintenance &&
-    known.spec &&
-    withMember(known.spec, self.name, { maintenance: false });
+  const spec = specFor(decision, known);
   const puts: StoredKeys = [
     [keys.entitlement, entitlement.stored(recordFor(decision, known.record), before(keys.entitlement))],
     [recoveryKeys.notice, notice],
@@ -130,6 +129,16 @@ export function planFor(decision: RecoveryDecision): Omit<RecoveryPlan, 'isStric
   if (replaced === undefined) return plan;
   const token = `pgcm-${self.host}-${now.getTime()}`;
   return { ...plan, newEtcd: { token, keys: all, apps: replaced.apps } };
+}
+
+/** Removes what would prevent the survivor's promotion. Undefined if nothing does. */
+function specFor(
+  { self: { name }, sortsOtherwise }: RecoveryDecision,
+  { spec, sortOrder }: ClusterKeys,
+): Spec | undefined {
+  const active =
+    spec && memberIn(spec, name).maintenance ? withMember(spec, name, { maintenance: false }) : undefined;
+  return sortsOtherwise && sortOrder ? allowingToDiffer(active ?? spec ?? EMPTY_SPEC, name, sortOrder) : active;
 }
 
 function recordFor({ self, seen, data }: RecoveryDecision, old: Entitlement): Entitlement {

@@ -1,9 +1,11 @@
 import { join } from 'node:path';
 import { NO_ARCHIVE } from '../../domain/backup/backup.js';
+import { sortVerdict, type SortPolicy } from '../../domain/checks/sort-order.js';
 import { howToUpdate, IF_APT_LACKS_POSTGRES } from '../../domain/checks/versions.js';
 import { describeError, hasCode } from '../../domain/errors.js';
 import type { UpgradeFindings } from '../../domain/operations/upgrade-state.js';
 import { textOf, WRITTEN_TIMELINE } from '../../adapters/postgres/client/connection.js';
+import { sortVersionsOf } from '../../adapters/postgres/data/collations.js';
 import { allLimits } from '../../adapters/postgres/disk/limits.js';
 import { SANDBOX_SETTINGS } from '../../adapters/postgres/disk/sandbox.js';
 import { makeFolder } from '../../adapters/postgres/files.js';
@@ -30,6 +32,7 @@ export interface UpgradeSurvey {
   readonly version: number;
   readonly isPrimary: boolean;
   readonly hasBackups: boolean;
+  readonly sorting: SortPolicy;
 }
 
 export async function survey(tools: Tools, wanted: UpgradeSurvey): Promise<UpgradeFindings> {
@@ -48,6 +51,7 @@ export async function survey(tools: Tools, wanted: UpgradeSurvey): Promise<Upgra
     const ofSuccessor = wanted.hasBackups && wanted.isPrimary ? await successorObstacles(tools) : [];
     const lines = [
       ...ofData,
+      ...(wanted.isPrimary ? await sortObstacles(tools, wanted) : []),
       ...ofBackups,
       ...ofSuccessor,
       ...(await startObstacles(confined, wanted.version)),
@@ -160,6 +164,16 @@ async function dataObstacles(tools: Tools): Promise<readonly string[]> {
     ...lines,
     `the sort order has changed in the databases ${some([...outdated])}. Run REINDEX there, and refresh the collation versions`,
   ];
+}
+
+/** The new version may be built with another ICU, as after an upgrade of Debian. pg_upgrade keeps the indexes. */
+export async function sortObstacles(
+  tools: Pick<Tools, 'options' | 'program' | 'signal'>,
+  { version, sorting }: Pick<UpgradeSurvey, 'version' | 'sorting'>,
+): Promise<readonly string[]> {
+  const versions = await sortVersionsOf(await tools.program(version, 'postgres'), tools.signal);
+  const why = sortVerdict(sorting, tools.options.member, versions)?.barred;
+  return why === undefined ? [] : [`with PostgreSQL ${version}, ${why}`];
 }
 
 const LIBRARIES = `SELECT DISTINCT probin FROM pg_proc WHERE oid >= 16384 AND prolang = (SELECT oid FROM pg_language WHERE lanname = 'c')`;

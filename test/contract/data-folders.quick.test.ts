@@ -14,6 +14,7 @@ import { after, afterEach, beforeEach, describe, it, mock } from 'node:test';
 import { exchangeData, finishExchange, wantedLayout } from '../../src/adapters/postgres/disk/exchange.js';
 import { allLimits } from '../../src/adapters/postgres/disk/limits.js';
 import { returnLogs, shelterLogs } from '../../src/adapters/postgres/disk/own-logs.js';
+import { whyNoRewind } from '../../src/adapters/postgres/disk/rewind-guard.js';
 import { disksOf } from '../../src/adapters/postgres/disk/sync.js';
 import { startSync } from '../../src/adapters/postgres/process/start-sync.js';
 import { dropData, dropRetired, placeFor } from '../../src/adapters/postgres/disk/places.js';
@@ -72,6 +73,17 @@ describe('a member with several disks', () => {
       for (const path of ['data/log/tue.log', 'state/logs', 'data.pgcm-logs'])
         assert.ok(!existsSync(at(path)), path);
     });
+
+  it('is copied instead of rewound if a dump cannot leave its mount point, and keeps that dump', async () => {
+    fill(at('data'), 'old');
+    write(at('data/export.csv'), 'own');
+    await root.mount(at('data'));
+    assert.equal(await whyNoRewind(member.options, member.upstream, never), `it would delete ${at('data/export.csv')}`);
+    const [next, aside] = [await sideFolder(member.options, 'new'), await sideFolder(member.options, 'old')];
+    fill(next, 'new');
+    await exchangeData(member.options, { next, aside });
+    assert.deepEqual([contentOf(at('data')), readFileSync(at('data/export.csv'), 'utf8')], [['new'], 'own']);
+  });
 
   it('keeps the newest logs if the state directory has no room for all', async () => {
     fill(at('data'), 'old');

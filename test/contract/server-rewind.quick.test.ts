@@ -82,6 +82,15 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
     await old.catchesUpWith(next);
   });
 
+  it("keeps the member's dumps, also one with the name of a file on the primary", async () => {
+    const fileOf = ({ options }: Member, name: string): string => join(options.dataDirectory, name);
+    const dump = Buffer.alloc(2_000_000, 'own');
+    for (const name of ['shop.dump', 'both.dump']) writeFileSync(fileOf(old, name), dump);
+    writeFileSync(fileOf(next, 'both.dump'), 'source');
+    await rewind(old.options, next.upstream, never, mayReplace);
+    for (const name of ['shop.dump', 'both.dump']) assert.ok(readFileSync(fileOf(old, name)).equals(dump), name);
+  });
+
   it('succeeds if the primary is idle at the begin of a WAL file that it has not made yet', async () => {
     await next.ask('SELECT pg_switch_wal()');
     const unused = String(await next.ask('SELECT pg_walfile_name(pg_current_wal_insert_lsn())'));

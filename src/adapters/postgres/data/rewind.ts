@@ -8,6 +8,7 @@ import { isInArchive } from '../archive/archive.js';
 import { checkSameCluster, compareEnd, endOf } from './compare.js';
 import { conninfoTo } from '../settings/conninfo.js';
 import { readControlFile, type DataControlFile } from './control-file.js';
+import { returnFiles, shelterFiles } from '../disk/own-files.js';
 import { returnLogs, shelterLogs } from '../disk/own-logs.js';
 import { untilDropped } from '../disk/places.js';
 import { parseProgress, phaseOf } from './copy.js';
@@ -73,6 +74,7 @@ export async function rewind(
     throw new PgcmError('refused', `pgcm does not run pg_rewind on ${options.member}, because ${obstacle}`);
   }
   const syncsAtOnce = await canSyncAtOnce(await disksOf(options.dataDirectory));
+  await shelterFiles(options);
   await shelterLogs(options, 'rewind');
   await markUnfinished(options, 'rewind');
   const output = await runRewind(options, from, syncsAtOnce, onProgress, signal).finally(() =>
@@ -81,6 +83,7 @@ export async function rewind(
   const isChanged = await checkResult(forLongWork(options), from, primary, control, output, signal);
   if (isChanged) await dropUnusedWal(forLongWork(options), signal);
   await restoreConfiguration(options, options.dataDirectory);
+  await returnFiles(options, 'replace');
   await makeStandby(options, from);
   await forgetSourceStatus(forLongWork(options), signal);
   if (isChanged) {

@@ -21,6 +21,7 @@ import {
 } from './layout.js';
 import { knownLayout, MAIN, oweLayout } from './known-layout.js';
 import { requireMovable } from './limits.js';
+import { returnFiles, shelterFiles } from './own-files.js';
 import { dropData, isFolder, relink, retire, untilDropped } from './places.js';
 import { statePath } from '../../../util/files/state-paths.js';
 import { asJson, readState } from '../../../util/files/state-reader.js';
@@ -56,6 +57,7 @@ export async function exchangeData(
   await makeFolder(options.stateDirectory);
   await replaceDurably(layoutFile(options), JSON.stringify([...(await wantedLayout(options))]));
   await oweLayout(options);
+  await shelterFiles(options);
   await store(options, (await isEmpty(data)) ? { next: plan.next } : plan);
   await finishExchange(options);
 }
@@ -74,6 +76,7 @@ export async function finishExchange(options: ServerOptions): Promise<void> {
   if (next === undefined) await markUnfinished(options, 'copy');
   else {
     await moveIn(next, data);
+    await returnFiles(options, 'replace');
     await markFinished(options);
   }
   await removeDurably(exchangeFile(options));

@@ -62,7 +62,7 @@ async function findShelter(place: Place): Promise<string | undefined> {
 }
 
 /** The log files and the folders of logs, relative to `data`. A link leads to logs that no repair touches. */
-async function logsIn(data: string): Promise<readonly string[]> {
+export async function logsIn(data: string): Promise<readonly string[]> {
   // The logging collector names its files there, and both pg_rewind and pg_basebackup copy the source's.
   const current = (await ifExists(readFile(join(data, 'current_logfiles'), 'utf8'))) ?? '';
   const used = new Set<string>();

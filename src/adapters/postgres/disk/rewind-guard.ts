@@ -2,10 +2,11 @@ import { readFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { z } from 'zod';
 import type { Upstream } from '../../../domain/server.js';
-import { mountsIn } from '../../../util/files/folders.js';
+import { isWithin, mountsIn } from '../../../util/files/folders.js';
 import type { ServerOptions } from '../options.js';
 import { askMember } from '../wal/primary-wal.js';
 import {
+  canBuildBeside,
   INSIDE,
   LOST_AND_FOUND,
   namesIn,
@@ -15,6 +16,7 @@ import {
   resolved,
   WAL,
 } from './layout.js';
+import { uncopiedIn } from './own-files.js';
 import { isFolder } from './places.js';
 import { isOfPostgres, LOG_FOLDER } from './site-files.js';
 import { TABLESPACES, tablespacesShape } from './tablespaces.js';
@@ -62,8 +64,12 @@ async function strangersIn(data: string): Promise<readonly string[]> {
     const [top = ''] = mount.slice(data.length + 1).split('/');
     return top === '' || isOfPostgres(top) || LOG_FOLDER.test(top);
   };
+  const mounts = await mountsIn(data);
+  const hasShelter = await canBuildBeside(data);
+  const cannotLeave = (path: string): boolean => !hasShelter || mounts.some((mount) => isWithin(path, mount));
   const found = [
-    ...(await mountsIn(data)).filter((mount) => !isOwnDisk(mount)),
+    ...mounts.filter((mount) => !isOwnDisk(mount)),
+    ...(await uncopiedIn(data)).map((path) => join(data, path)).filter(cannotLeave),
     ...(await namesIn(data)).filter((name) => name.startsWith(INSIDE)).map((name) => join(data, name)),
   ];
   for (const [part, folder] of await outerFoldersOf(data)) {

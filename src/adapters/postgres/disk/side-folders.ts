@@ -15,6 +15,7 @@ export type SideName =
   | 'new'
   | 'old'
   | 'logs'
+  | 'files'
   | 'restore'
   | 'follow'
   | 'verify'

@@ -18,7 +18,8 @@ const OF_POSTGRES = new RegExp(
 const OF_PGCM = /^pgcm-(restored|upgraded)$|\.pgcm-(new|check)$/;
 
 export const LOG_FOLDER = /^(pg_)?logs?$/;
-const LOG_FILE = /\.(log|csv)(\.\d+)?(\.gz)?$|^\.s\.PGSQL\./;
+const LOG_FILE = /\.(log|csv)(\.\d+)?(\.gz)?$/;
+export const SOCKET_FILE = /^\.s\.PGSQL\./;
 
 /** A larger file is a dump or an archive, unless its name ends in .conf. */
 const LARGEST = 1_024 ** 2;
@@ -53,7 +54,7 @@ export async function copySiteFiles(
     else if (found.isDirectory()) {
       if (present?.isDirectory() === false) await removeTree(target);
       if (!LOG_FOLDER.test(path)) await copySiteFiles(from, to, isStale, path);
-    } else if (found.isFile() && !LOG_FILE.test(path) && (found.size <= LARGEST || path.endsWith('.conf'))) {
+    } else if (await isCopied(from, path)) {
       if (present?.isFile() === false) await removeTree(target);
       // The copy of a key of root belongs to PostgreSQL's user, and then its group must not read it.
       await replaceDurably(target, await readFile(source), 0o600 | (found.mode & 0o100));
@@ -62,4 +63,11 @@ export async function copySiteFiles(
   await syncFolder(join(to, folder));
 }
 
-const isReadable = (path: string): Promise<boolean> => access(path, constants.R_OK).then(() => true, () => false); // oxfmt-ignore
+/** Whether `copySiteFiles` saves this file. See own-files.ts for the others. */
+export async function isCopied(top: string, path: string): Promise<boolean> {
+  const found = await ifExists(lstat(join(top, path)));
+  if (found?.isFile() !== true || LOG_FILE.test(path) || SOCKET_FILE.test(path)) return false;
+  return (found.size <= LARGEST || path.endsWith('.conf')) && isReadable(join(top, path));
+}
+
+export const isReadable = (path: string): Promise<boolean> => access(path, constants.R_OK).then(() => true, () => false); // oxfmt-ignore

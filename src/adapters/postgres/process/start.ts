@@ -11,6 +11,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { until } from '../../../util/time/until.js';
 import { forgetAcknowledgements } from '../archive/backup-archive.js';
 import { readControlFile, type DataControlFile } from '../data/control-file.js';
+import { returnFiles } from '../disk/own-files.js';
 import { returnLogs } from '../disk/own-logs.js';
 import { trimCutFork } from '../wal/cut-fork.js';
 import { removeUnfitHistories } from '../wal/histories.js';
@@ -99,11 +100,13 @@ async function prepare(
   // pg_rewind could still change the data.
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
   await checkFolder(options);
-  // PostgreSQL does not need its old logs, so they must not keep it down. The next start tries again.
-  await returnLogs(options).catch((error: unknown) => {
-    const text = `the logs from before a repair of ${options.member} could not be put back. PostgreSQL starts without them`;
+  // PostgreSQL does not need its old logs or dumps, so they must not keep it down. The next start tries again.
+  const warnOf = (what: string) => (error: unknown) => {
+    const text = `the ${what} from before a repair of ${options.member} could not be put back. PostgreSQL starts without them`;
     log.warn(events.postgresWarning, { error: describeError(error) }, text);
-  });
+  };
+  await returnLogs(options).catch(warnOf('logs'));
+  await returnFiles(options, 'keep-both').catch(warnOf('files'));
   await dropTornLines(dataDirectory);
   const how = await launchOf(options, log, signal);
   await forgetAcknowledgements(options);

@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { LocalRoleReader } from '../../src/adapters/postgres/client/local-role.js';
 import { compareReplay } from '../../src/adapters/postgres/data/compare.js';
+import { start } from '../../src/adapters/postgres/process/start.js';
 import { silentLog } from '../../src/domain/log.js';
 import { PostgresServer } from '../../src/adapters/postgres/server.js';
 import { formatPosition, parsePosition } from '../../src/domain/replication/wal-position.js';
@@ -21,6 +23,8 @@ import { isHarmless } from '../../src/domain/replication/recovery.js';
 import { historyName } from '../../src/adapters/postgres/wal/timeline-history.js';
 import { lookAtData, requireRejoinPermit } from '../../src/operations/recovery/own-data.js';
 import { hasWal } from '../../src/adapters/postgres/promotion/recovery.js';
+import { dumpCommand } from '../../src/cli/recovery/salvage.js';
+import { BINARIES } from './binaries.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -250,7 +254,31 @@ describe("what a member's files say about its WAL", () => {
     assert.deepEqual([asPrimary, await doubtAbout(next, old)], [doubt, doubt]);
   });
 
-  it('accepts a former primary that has handed over, and a standby that is too old to compare', async () => {
+  it('doubts a standby that is too old to compare, because it may have rows from a time as a primary', async () => {
+    const { old, next } = await members.startPair();
+    const standbySignal = join(next.options.dataDirectory, 'standby.signal');
+    await disconnect(next);
+    await next.end();
+    rmSync(standbySignal);
+    await next.start();
+    await next.removeBarrier();
+    await next.ask('INSERT INTO t VALUES (0)');
+    await next.end();
+    writeFileSync(standbySignal, '');
+    await next.start();
+    await next.end();
+
+    await old.ask('SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots');
+    await old.ask('ALTER SYSTEM SET wal_keep_size = 0');
+    await old.ask('SELECT pg_reload_conf()');
+    for (let file = 0; file < 3; file += 1) {
+      await old.ask(`SELECT pg_create_restore_point('x'), pg_switch_wal()`);
+      await old.ask('CHECKPOINT');
+    }
+    assert.match(await doubtAbout(next, old), /cannot be compared with that of pg01/);
+  });
+
+  it('accepts a former primary that has handed over, until it is too old to compare', async () => {
     const { old, next } = await members.startPair();
     await old.end();
     await next.promote();
@@ -265,7 +293,7 @@ describe("what a member's files say about its WAL", () => {
     assert.match(await doubtAbout(old, next), /has run as a primary/);
     await old.start();
     await old.end();
-    assert.equal(await doubtAbout(old, next), '');
+    assert.match(await doubtAbout(old, next), /cannot be compared/);
   });
 
   it("doubts a primary's data whose WAL cannot be read, so that pgcm rejoin can give it up", async () => {
@@ -332,6 +360,33 @@ describe("what a member's files say about its WAL", () => {
     assert.match(await doubtAbout(next, old), /has run as a primary/);
     await status.mark([historyName(timeline)], 'ready');
     assert.match(await doubtAbout(next, old), /has run as a primary/);
+  });
+
+  it('the dump of pgcm salvage brings rows back, and sets no sequence back', async () => {
+    const { old } = await members.startPair();
+    await old.ask('CREATE TABLE orders (id serial PRIMARY KEY, n int GENERATED ALWAYS AS IDENTITY)');
+    await old.ask('INSERT INTO orders DEFAULT VALUES');
+    const { socketDir, port, user } = old.options.local;
+    const address = `-h ${socketDir} -p ${port} -U ${user}`;
+    const run = (command: string, input = ''): string =>
+      execFileSync('sh', ['-c', command], { input, encoding: 'utf8', env: { PATH: `${BINARIES}:/usr/bin` } });
+    const dump = run(dumpCommand(address).replace('TABLE DATABASE', 'orders postgres'));
+    for (const sql of ['INSERT INTO orders DEFAULT VALUES', 'DELETE FROM orders WHERE id = 1']) await old.ask(sql);
+    run(`psql -X -v ON_ERROR_STOP=1 ${address} postgres`, dump);
+    await old.ask('INSERT INTO orders DEFAULT VALUES');
+    assert.equal(await old.ask(`SELECT string_agg(id || '/' || n, ' ' ORDER BY id) FROM orders`), '1/1 2/2 3/3');
+  });
+
+  it('a member that keeps commits archives none of its WAL, even with archive_mode = always', async () => {
+    const { next } = await members.startPair();
+    await next.ask('ALTER SYSTEM SET archive_mode = always');
+    const modeAfterStart = async (isSealed: boolean): Promise<unknown> => {
+      await next.end();
+      await start(next.options, undefined, silentLog, never, isSealed);
+      await eventually(() => next.ask('SELECT true').then(Boolean, () => false));
+      return next.ask('SHOW archive_mode');
+    };
+    assert.deepEqual([await modeAfterStart(true), await modeAfterStart(false)], ['on', 'always']);
   });
 
   it('a recovery does not make kept commits harmless', async () => {

@@ -38,16 +38,18 @@ export const run: Command<'salvage'> = ({ config, log, signal, stdout, stderr })
     stdout.write(howToRead(lost.name, server.folder, server.local.port));
   });
 
+/** pg_dump has no option that leaves out the setval of a table's sequences, which would set them back in the cluster. */
+export const dumpCommand = (address: string): string =>
+  `pg_dump ${address} -a --inserts --on-conflict-do-nothing -t TABLE DATABASE | sed '/^-- Name: .*; Type: SEQUENCE SET;/,/^SELECT/d'`;
+
 function howToRead(name: string, socket: string, port: number): string {
   const address = `-h ${shellWord(socket)} -p ${port}`;
   const as = 'runuser -u postgres -- env -C /';
   return `A read-only server has the data of ${name}. The cluster is unchanged.
 
 Connect:      ${as} psql ${address} DATABASE
-Get the rows: ${as} pg_dump ${address} -a --inserts --on-conflict-do-nothing -t TABLE DATABASE
+Get the rows: ${as} ${dumpCommand(address)}
 Afterwards:   pgcm rejoin
-
-Before you load such a dump into the cluster, delete its lines with setval. They would set sequences back.
 `;
 }
 

@@ -19,6 +19,7 @@ import { forkOf, haveSamePast, lineageOf, passedAt } from '../../domain/replicat
 import type { TimelineSwitch } from '../../domain/replication/wal-position.js';
 import type { DroppedTail } from '../../domain/replication/entitlement.js';
 import { LocalWal } from '../../adapters/postgres/wal/local-wal.js';
+import { labelledStart } from '../../adapters/postgres/wal/needed-wal.js';
 import { isSound, mayHideCommits, readWal, type WalEnding } from '../../adapters/postgres/wal/wal-reader.js';
 import { hasPage } from '../../adapters/postgres/wal/wal-pages.js';
 import { SEGMENT_HEADER } from '../../adapters/postgres/wal/wal-format.js';
@@ -143,9 +144,13 @@ async function commitsMissingOn(
     ? unknown('')
     : await countLostCommits(wal, lost, signal, passedAt(wal.lineage, timeline)).catch(inDoubt);
   if (!mayBeBehind || !isHarmless(found)) return found;
-  return (await mayHaveForeignWal(options, wal, theirs, primary, signal))
-    ? unknown(`it has run as a primary, and ${primary.name} does not have the same WAL`)
-    : found;
+  const foreign = await findForeignWal(options, wal, theirs, primary, signal);
+  if (foreign === 'none') return found;
+  return unknown(
+    foreign === 'likely'
+      ? `it has run as a primary, and ${primary.name} does not have the same WAL`
+      : `its WAL cannot be compared with that of ${primary.name} any more, so writes outside the cluster would not show`,
+  );
 }
 
 /**
@@ -153,19 +158,19 @@ async function commitsMissingOn(
  * Only the bytes of its WAL tell it from a former primary, or from a snapshot of one. An end exactly at the fork proves
  * nothing: with archiving, every clean shutdown ends at the same offset in a new file.
  */
-async function mayHaveForeignWal(
+async function findForeignWal(
   options: ServerOptions,
   wal: WalFiles,
   theirs: PrimaryWal,
   primary: Upstream,
   signal: AbortSignal,
-): Promise<boolean> {
+): Promise<'none' | 'likely' | 'unknown'> {
   const { control, lineage, timeline } = wal;
   const hasUnarchived = await hasUnarchivedWal(options, control, signal);
   const fork = forkOf(lineage, lineageOf(theirs.history, theirs.timeline)) ?? 0n;
   const promotedAt = lineage.at(-2)?.position ?? 0n;
   // The count has then covered its whole timeline, but the files of that timeline must not reach the archive.
-  if (fork <= promotedAt) return hasUnarchived;
+  if (fork <= promotedAt) return hasUnarchived ? 'likely' : 'none';
   const ending = await wal.endOfReplay(signal).catch((error: unknown) => {
     if (hasCode(error, 'refused', 'unavailable')) return undefined;
     throw error;
@@ -174,12 +179,13 @@ async function mayHaveForeignWal(
     const isBeforeFork = ending.end < fork;
     const end = { timeline, position: isBeforeFork ? ending.end : fork, segmentSize: control.segmentSize };
     const bytes = await compareLastBytes(options, end, theirs, primary, signal);
-    if (bytes === 'differs') return true;
+    if (bytes === 'differs') return 'likely';
     // Foreign WAL may begin beyond a bad sector.
-    if (bytes === 'fits' && !(isBeforeFork && mayHideCommits(ending))) return false;
+    if (bytes === 'fits' && !(isBeforeFork && mayHideCommits(ending))) return 'none';
   }
-  // An old standby must still be able to join.
-  return hasUnarchived || wasPrimary(options.dataDirectory, control);
+  if (hasUnarchived || (await wasPrimary(options.dataDirectory, control))) return 'likely';
+  // A start as a standby erases the traces of a run as a primary. Only a base backup that has never run is beyond doubt.
+  return (await labelledStart(options.dataDirectory)) === undefined ? 'unknown' : 'none';
 }
 
 /** The file need not be durable, because it is void after a boot. */

@@ -74,8 +74,8 @@ export async function returnAlone(hosts: Hosts): Promise<void> {
   await eventually(namesBoth, { limit: 120_000, every: 1_000 });
 
   const said = await hosts.check(other, 'until pgcm salvage; do sleep 1; done', patient);
-  const dump = /^Get the rows: +(.*) TABLE DATABASE$/m.exec(said)?.[1] ?? 'false';
-  await direct(hosts, victim, await hosts.check(other, `${dump} t app`));
+  const dump = /^Get the rows: +(.*)$/m.exec(said)?.[1] ?? 'false';
+  await direct(hosts, victim, await hosts.check(other, dump.replace('TABLE DATABASE', 't app')));
   assert.equal(await rowsOf(hosts, 'late'), '20');
   assert.equal((await hosts.run(other, 'pgcm rejoin')).status, 3);
   await rejoin(hosts, [other, survivor]);

@@ -27,7 +27,7 @@ import {
 } from './processes.js';
 import { launchOf, type Launch } from './program-watch.js';
 import { dropTornLines, makeStandby, type Settings } from '../settings/settings.js';
-import { startArguments, startSettings } from './start-settings.js';
+import { configuredValue, startArguments, startSettings } from './start-settings.js';
 import { portInUse, StartupLog } from './startup-log.js';
 import { rememberPostmaster } from '../data/state-files.js';
 import { resetPriority } from '../../../util/service-children.js';
@@ -57,6 +57,7 @@ export async function start(
 ): Promise<boolean> {
   const how = await prepare(options, from, log, signal);
   const { dataDirectory, binDir, local } = options;
+  const seal = isSealed ? await sealingSettings(options, signal) : {};
   const settingsNow = async (): Promise<Settings> =>
     startSettings(
       options,
@@ -65,7 +66,7 @@ export async function start(
     );
   for (let settings = await settingsNow(); ;) {
     try {
-      return await run(options, how, isSealed ? { ...settings, restore_command: '' } : settings, signal);
+      return await run(options, how, { ...settings, ...seal }, signal);
     } catch (error) {
       // If the WAL says that the primary has raised a limit, PostgreSQL notes this in the control file, and exits.
       const next = hasCode(error, 'unavailable') ? await settingsNow() : settings;
@@ -73,6 +74,12 @@ export async function start(
       settings = next;
     }
   }
+}
+
+/** With archive_mode = always, a standby would archive WAL that is not the cluster's, under the names of the cluster's files. */
+async function sealingSettings(options: ServerOptions, signal: AbortSignal): Promise<Settings> {
+  const archivesAlways = (await configuredValue(options, 'archive_mode', signal)) === 'always';
+  return { restore_command: '', ...(archivesAlways && { archive_mode: 'on' }) };
 }
 
 /**

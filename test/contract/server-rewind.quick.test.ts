@@ -21,7 +21,8 @@ import { writeSettings } from '../../src/adapters/postgres/settings/settings.js'
 import { unfinishedWork } from '../../src/adapters/postgres/data/state-files.js';
 import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
-import { diverge, hasStreamingStandby, Members, startAsStandbyOf } from './server-members.js';
+import { nextSector, spoil } from './bad-sector.js';
+import { disconnect, diverge, hasStreamingStandby, Members, startAsStandbyOf } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 import { mayReplace } from '../support/permits.js';
 
@@ -88,7 +89,8 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
     for (const name of ['shop.dump', 'both.dump']) writeFileSync(fileOf(old, name), dump);
     writeFileSync(fileOf(next, 'both.dump'), 'source');
     await rewind(old.options, next.upstream, never, mayReplace);
-    for (const name of ['shop.dump', 'both.dump']) assert.ok(readFileSync(fileOf(old, name)).equals(dump), name);
+    for (const name of ['shop.dump', 'both.dump'])
+      assert.ok(readFileSync(fileOf(old, name)).equals(dump), name);
   });
 
   it('succeeds if the primary is idle at the begin of a WAL file that it has not made yet', async () => {
@@ -201,6 +203,40 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
     );
     assert.equal(await unfinishedWork(old.options), undefined);
   });
+});
+
+it('a member with a bad sector in the WAL after the fork keeps no row that the primary never had', async (test) => {
+  const members = await Members.prepare();
+  test.after(() => members.remove());
+  const { old, next } = await members.startPair();
+  await old.ask('CREATE TABLE u WITH (autovacuum_enabled = off) AS SELECT 1 AS n');
+  await old.ask('CHECKPOINT');
+  await next.catchesUpWith(old);
+  await disconnect(next);
+  await next.promote();
+  await next.ask(`SELECT pg_create_physical_replication_slot('pg01', true)`);
+  const sector = await nextSector(old);
+  await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
+  await old.ask('INSERT INTO u VALUES (2)');
+  // The crash comes in a checkpoint that has written the pages, but not yet the control file.
+  const controlFile = join(old.options.dataDirectory, 'global', 'pg_control');
+  const control = readFileSync(controlFile);
+  await old.ask('CHECKPOINT');
+  await old.end('SIGQUIT');
+  writeFileSync(controlFile, control);
+  spoil(old.options.dataDirectory, sector);
+
+  await startAsStandbyOf(next, old);
+  await old.end('SIGINT');
+  await rewind(old.options, next.upstream, never, mayReplace).catch(async (error: unknown) => {
+    assert.match(String(error), /its WAL is damaged after/);
+    await copy(old.options, next.upstream, () => undefined, never, mayReplace);
+  });
+  await old.start();
+  // The new timeline uses the transaction IDs again, which makes left-over rows visible.
+  for (let commits = 0; commits < 10; commits += 1) await next.ask('INSERT INTO t VALUES (0)');
+  await old.catchesUpWith(next);
+  assert.equal(await old.ask('SELECT count(*)::int FROM u'), 1);
 });
 
 /**

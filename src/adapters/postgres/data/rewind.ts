@@ -16,6 +16,10 @@ import { whyNoRewind } from '../disk/rewind-guard.js';
 import { canSyncAtOnce, disksOf, syncAtOnce } from '../disk/sync.js';
 import { removeFile } from '../../../util/files/folders.js';
 import { beginOf, SEGMENT_NAME, timelineOf } from '../wal/wal-segment.js';
+import { LocalWal } from '../wal/local-wal.js';
+import { mayHideCommits, readWal } from '../wal/wal-reader.js';
+import { leftAt, timelineReached } from '../../../domain/replication/ancestry.js';
+import { formatPosition } from '../../../domain/replication/wal-position.js';
 import { startSync } from '../process/start-sync.js';
 import { removeDurably } from '../files.js';
 import { forgetSourceStatus, saveLeftWal } from '../archive/left-wal.js';
@@ -65,7 +69,10 @@ export async function rewind(
   await endOrphans(options, signal);
   await saveLeftWal(options, signal);
   const primary = await untilCheckpoint(options, from, signal);
-  const control = await ensureCleanShutdown(options, primary, from, signal);
+  const found = await readControl(options, signal);
+  checkSameCluster(options, found.systemIdentifier, primary.systemIdentifier, from);
+  await requireReadableWal(options, found, primary, signal);
+  const control = await ensureCleanShutdown(options, found, signal);
   await saveConfiguration(options);
   await untilDropped(options);
   const obstacle = await whyNoRewind(options, from, signal);
@@ -119,16 +126,36 @@ async function untilCheckpoint(
 }
 
 /**
+ * pg_rewind takes damage for the end of the WAL, and so would keep the pages that later records have changed. Call this
+ * before crash recovery, which writes over the damage.
+ */
+async function requireReadableWal(
+  options: ServerOptions,
+  control: DataControlFile,
+  primary: PrimaryWal,
+  signal: AbortSignal,
+): Promise<void> {
+  const timeline = timelineReached(control);
+  const fork = leftAt(primary.history, timeline);
+  if (fork === undefined) return;
+  const source = new LocalWal(options.dataDirectory, control.segmentSize).source(timeline);
+  const ending = await readWal(source, fork, { signal });
+  if (!mayHideCommits(ending)) return;
+  await markUnfinished(options, 'refused rewind');
+  throw new PgcmError(
+    'refused',
+    `pgcm does not run pg_rewind on ${options.member}, because its WAL is damaged after ${formatPosition(ending.end)}, and pg_rewind would miss the later changes`,
+  );
+}
+
+/**
  * pg_rewind requires a clean shutdown. If there was none, this function runs crash recovery in single-user mode.
  */
 async function ensureCleanShutdown(
   options: ServerOptions,
-  primary: PrimaryWal,
-  from: Upstream,
+  control: DataControlFile,
   signal: AbortSignal,
 ): Promise<DataControlFile> {
-  const control = await readControl(options, signal);
-  checkSameCluster(options, control.systemIdentifier, primary.systemIdentifier, from);
   if (isClean(control)) return control;
   // If one of these files exists, PostgreSQL may refuse to start in single-user mode.
   await removeStalePidFile(options);

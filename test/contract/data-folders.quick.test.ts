@@ -78,7 +78,10 @@ describe('a member with several disks', () => {
     fill(at('data'), 'old');
     write(at('data/export.csv'), 'own');
     await root.mount(at('data'));
-    assert.equal(await whyNoRewind(member.options, member.upstream, never), `it would delete ${at('data/export.csv')}`);
+    assert.equal(
+      await whyNoRewind(member.options, member.upstream, never),
+      `it would delete ${at('data/export.csv')}`,
+    );
     const [next, aside] = [await sideFolder(member.options, 'new'), await sideFolder(member.options, 'old')];
     fill(next, 'new');
     await exchangeData(member.options, { next, aside });

@@ -50,7 +50,11 @@ describe('the collations that a server uses', () => {
   });
 
   it('a major upgrade to a server with another ICU needs consent', async () => {
-    const tools = { options: primary.options, signal: never, program: () => Promise.resolve(`${BINARIES}/postgres`) };
+    const tools = {
+      options: primary.options,
+      signal: never,
+      program: () => Promise.resolve(`${BINARIES}/postgres`),
+    };
     const same = { ...(await collations.running(never)), ...(await collations.inUse(never)) };
     const older = { ...same, icu: '1' };
     const obstacles = async (sortOrder: typeof same, spec = EMPTY_SPEC): Promise<string> =>

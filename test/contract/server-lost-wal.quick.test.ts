@@ -371,10 +371,14 @@ describe("what a member's files say about its WAL", () => {
     const run = (command: string, input = ''): string =>
       execFileSync('sh', ['-c', command], { input, encoding: 'utf8', env: { PATH: `${BINARIES}:/usr/bin` } });
     const dump = run(dumpCommand(address).replace('TABLE DATABASE', 'orders postgres'));
-    for (const sql of ['INSERT INTO orders DEFAULT VALUES', 'DELETE FROM orders WHERE id = 1']) await old.ask(sql);
+    for (const sql of ['INSERT INTO orders DEFAULT VALUES', 'DELETE FROM orders WHERE id = 1'])
+      await old.ask(sql);
     run(`psql -X -v ON_ERROR_STOP=1 ${address} postgres`, dump);
     await old.ask('INSERT INTO orders DEFAULT VALUES');
-    assert.equal(await old.ask(`SELECT string_agg(id || '/' || n, ' ' ORDER BY id) FROM orders`), '1/1 2/2 3/3');
+    assert.equal(
+      await old.ask(`SELECT string_agg(id || '/' || n, ' ' ORDER BY id) FROM orders`),
+      '1/1 2/2 3/3',
+    );
   });
 
   it('a member that keeps commits archives none of its WAL, even with archive_mode = always', async () => {

@@ -10,7 +10,12 @@ import { mayReplace } from '../support/permits.js';
 
 const never = new AbortController().signal;
 const LARGE = 'own'.repeat(1_000_000);
-const FILES = { 'shop.dump': LARGE, 'dumps/monday/3001.dat': LARGE, 'export.csv': 'own', 'feeds/a.csv': 'own' };
+const FILES = {
+  'shop.dump': LARGE,
+  'dumps/monday/3001.dat': LARGE,
+  'export.csv': 'own',
+  'feeds/a.csv': 'own',
+};
 
 let disk: MemberDisk;
 beforeEach(() => {
@@ -27,7 +32,10 @@ const read = (path: string): string | undefined =>
 
 function assertKept(): void {
   const lost = Object.entries(FILES).filter(([path, content]) => read(path) !== content);
-  assert.deepEqual(lost.map(([path]) => path), []);
+  assert.deepEqual(
+    lost.map(([path]) => path),
+    [],
+  );
   assert.ok(!disk.has('data.pgcm-files'));
 }
 
@@ -49,7 +57,10 @@ it('they outlast a failed copy that has given up the old data', async () => {
 
 it('a restore does not leave them with the old data, which --discard deletes', async () => {
   disk.put('data.pgcm-restore/PG_VERSION');
-  await exchangeData(disk.options, { aside: disk.at('data.pgcm-kept-a'), next: disk.at('data.pgcm-restore') });
+  await exchangeData(disk.options, {
+    aside: disk.at('data.pgcm-kept-a'),
+    next: disk.at('data.pgcm-restore'),
+  });
   assertKept();
 });
 

@@ -122,7 +122,11 @@ describe('a member with other libraries than the primary', () => {
 describe('an operation that would start and promote a member with another sort order', () => {
   const sortOrder = order(['glibc']);
   const reserved = { ...EMPTY_SPEC, upgraded: { reserve: 'a' } as Upgraded };
-  const report = { name: 'a', state: 'primary', sortsOtherwise: 'glibc 2.41 instead of 2.36' } as MemberReport;
+  const report = {
+    name: 'a',
+    state: 'primary',
+    sortsOtherwise: 'glibc 2.41 instead of 2.36',
+  } as MemberReport;
   const world = {
     ...{ sortOrder, members: ['a'], reports: [report], entitled: [], primary: 'a', lastPrimary: 'a' },
     ...{ maintenance: false, waited: 0, late: 0 },
@@ -138,7 +142,10 @@ describe('an operation that would start and promote a member with another sort o
       assert.ok(next.kind === 'end', next.kind);
       assert.equal(next.result, result);
       assert.match(next.message, /pgcm member set a sort-order=any/);
-      assert.equal(plan({ ...world, operation, spec: withSortOrder(spec, 'a', 'any', sortOrder) }).kind, 'step');
+      assert.equal(
+        plan({ ...world, operation, spec: withSortOrder(spec, 'a', 'any', sortOrder) }).kind,
+        'step',
+      );
     });
 
   it('a recovery allows the promotion of a survivor whose difference the administrator has confirmed', () => {
@@ -149,8 +156,19 @@ describe('an operation that would start and promote a member with another sort o
     ] as const;
     const isBarred = (sortsOtherwise: boolean): boolean => {
       const { puts } = planFor({
-        ...{ self: { name: 'a', host: 'a' } as RecoveryDecision['self'], all, lost: [], seen: [], now: new Date() },
-        ...{ data: { system: '7', lineage: [] }, replaced: undefined, authorityKey: undefined, sortsOtherwise },
+        ...{
+          self: { name: 'a', host: 'a' } as RecoveryDecision['self'],
+          all,
+          lost: [],
+          seen: [],
+          now: new Date(),
+        },
+        ...{
+          data: { system: '7', lineage: [] },
+          replaced: undefined,
+          authorityKey: undefined,
+          sortsOtherwise,
+        },
       });
       return sortVerdict({ sortOrder, spec: readKeys(puts, 'a').spec }, 'a', debian13)?.barred !== undefined;
     };

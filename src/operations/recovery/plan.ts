@@ -138,7 +138,9 @@ function specFor(
 ): Spec | undefined {
   const active =
     spec && memberIn(spec, name).maintenance ? withMember(spec, name, { maintenance: false }) : undefined;
-  return sortsOtherwise && sortOrder ? allowingToDiffer(active ?? spec ?? EMPTY_SPEC, name, sortOrder) : active;
+  return sortsOtherwise && sortOrder
+    ? allowingToDiffer(active ?? spec ?? EMPTY_SPEC, name, sortOrder)
+    : active;
 }
 
 function recordFor({ self, seen, data }: RecoveryDecision, old: Entitlement): Entitlement {

@@ -68,7 +68,12 @@ export class LocalUpgrade {
     switch (kind) {
       case 'survey':
         await this.tidy();
-        return survey(tools, { version, isPrimary, hasBackups: known.spec?.backup?.isOn === true, sorting: known });
+        return survey(tools, {
+          version,
+          isPrimary,
+          hasBackups: known.spec?.backup?.isOn === true,
+          sorting: known,
+        });
       case 'rehearse':
         return { predicted: await tools.rehearsing((confined) => rehearse(confined, version)) };
       case 'stage':

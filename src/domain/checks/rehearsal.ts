@@ -163,7 +163,10 @@ export interface Voter {
   readonly isStalled?: boolean;
 }
 
-/** The more proxies there are, the slower each one goes. So the load on a member has a limit. */
+/**
+ * The more proxies there are, the slower each one goes. So the load on a member has a limit. With 1,000, each rehearses
+ * every 8 minutes, and a switchover takes up to 10 s longer before and after its pause.
+ */
 export function proxyPace(proxies: number): {
   /** The time between two regular rounds. */
   readonly interval: Milliseconds;

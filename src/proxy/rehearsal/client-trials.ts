@@ -48,7 +48,10 @@ const inTurn = <T>(one: readonly T[], other: readonly T[]): readonly T[] => [
   ...other.slice(one.length),
 ];
 
-/** Tries the members as the clients of this proxy would, a few clients in each round, and remembers the results. */
+/**
+ * Tries the members as the clients of this proxy would, a few clients in each round, and remembers the results. A role is
+ * known only after a client has used it. A closed role or database shows only while its pool has connections.
+ */
 export class ClientTrials {
   readonly #trials: Pick<ProxyTrials, 'knock' | 'login'>;
   readonly #evidence = new Evidence();

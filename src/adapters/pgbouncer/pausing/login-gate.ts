@@ -89,7 +89,10 @@ function takeServed(pools: PendingPools, servers: readonly ConsoleRow[]): readon
 /**
  * Keeps new statements away from PgBouncer between the RESUME and the first login of their pool. In that time, PgBouncer
  * refuses them if the pool's previous login was interrupted or has failed. No command shows or clears that state. See
- * "Failed logins during a pause" in docs/developers/architecture.md.
+ * "Failed logins during a pause" in docs/developers/architecture.md. Such a pool can still refuse a statement if:
+ * - its login outlasts LONGEST_DELAY, or its proxy is away, or in another network namespace;
+ * - it is idle, and the pause was a failover, or `PoolWaker` gives up or leaves it out;
+ * - the pause was given up, and the client is new, or has committed at that very moment.
  */
 export class LoginGate {
   readonly #console: ConsoleClient;

@@ -10,7 +10,7 @@ import { INSUFFICIENT_PRIVILEGE, sqlState, textOf, type Session } from '../clien
 const HARMLESS =
   '^(log_|enable_|track_|debug_|jit|autovacuum|wal_|archive_|primary_|synchronous_standby_names)';
 
-/** A file can spell an unchanged value in other ways, so only the time of the file proves an edit. */
+/** A file can spell an unchanged value in other ways, so only the time of the file proves an edit. One that keeps an older time is missed. */
 const DIFFERING = `${WITHOUT_LOG}
   WITH files AS (
     SELECT DISTINCT ON (lower(name)) lower(name) AS name, setting, sourcefile FROM pg_file_settings

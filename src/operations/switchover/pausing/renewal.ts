@@ -2,6 +2,7 @@
  * A backend exits the more slowly, the more pages of shared_buffers it has touched, and a shutdown waits for all of
  * them. So on a cluster in use, a short pause first closes the pooled connections. They exit while clients work again.
  * PgBouncer's own ways to replace connections have no packet rule, and fail the clients of a role at its limit.
+ * Sessions and direct connections stay, and --force skips all this. A proxy that cannot pause or resume ends the switchover.
  */
 import type { MappedBuffers } from '../../../domain/cluster/preparation.js';
 import { describeError, hasCode } from '../../../domain/errors.js';

@@ -13,6 +13,7 @@ import { forgetAcknowledgements } from '../archive/backup-archive.js';
 import { readControlFile, type DataControlFile } from '../data/control-file.js';
 import { replaceDurably } from '../files.js';
 import { removeFile } from '../../../util/files/folders.js';
+import { returnFiles } from '../disk/own-files.js';
 import { returnLogs } from '../disk/own-logs.js';
 import { trimCutFork } from '../wal/cut-fork.js';
 import { removeUnfitHistories } from '../wal/histories.js';
@@ -28,7 +29,7 @@ import {
 } from './processes.js';
 import { launchOf, type Launch } from './program-watch.js';
 import { dropTornLines, makeStandby, type Settings } from '../settings/settings.js';
-import { startArguments, startSettings } from './start-settings.js';
+import { configuredValue, startArguments, startSettings } from './start-settings.js';
 import { portInUse, StartupLog } from './startup-log.js';
 import { rememberPostmaster } from '../data/state-files.js';
 import { resetPriority } from '../../../util/service-children.js';
@@ -62,6 +63,7 @@ export async function start(
 ): Promise<boolean> {
   const how = await prepare(options, from, log, signal);
   const { dataDirectory, binDir, local } = options;
+  const seal = isSealed ? await sealingSettings(options, signal) : {};
   const settingsNow = async (): Promise<Settings> =>
     startSettings(
       options,
@@ -70,7 +72,7 @@ export async function start(
     );
   for (let settings = await settingsNow(); ;) {
     try {
-      return await run(options, how, isSealed ? { ...settings, restore_command: '' } : settings, signal);
+      return await run(options, how, { ...settings, ...seal }, signal);
     } catch (error) {
       // If the WAL says that the primary has raised a limit, PostgreSQL notes this in the control file, and exits.
       const next = hasCode(error, 'unavailable') ? await settingsNow() : settings;
@@ -78,6 +80,12 @@ export async function start(
       settings = next;
     }
   }
+}
+
+/** With archive_mode = always, a standby would archive WAL that is not the cluster's, under the names of the cluster's files. */
+async function sealingSettings(options: ServerOptions, signal: AbortSignal): Promise<Settings> {
+  const archivesAlways = (await configuredValue(options, 'archive_mode', signal)) === 'always';
+  return { restore_command: '', ...(archivesAlways && { archive_mode: 'on' }) };
 }
 
 /**
@@ -126,11 +134,13 @@ async function prepareLaunch(options: ServerOptions, log: Log, signal: AbortSign
   // pg_rewind could still change the data.
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
   await checkFolder(options);
-  // PostgreSQL does not need its old logs, so they must not keep it down. The next start tries again.
-  await returnLogs(options).catch((error: unknown) => {
-    const text = `the logs from before a repair of ${options.member} could not be put back. PostgreSQL starts without them`;
+  // PostgreSQL does not need its old logs or dumps, so they must not keep it down. The next start tries again.
+  const warnOf = (what: string) => (error: unknown) => {
+    const text = `the ${what} from before a repair of ${options.member} could not be put back. PostgreSQL starts without them`;
     log.warn(events.postgresWarning, { error: describeError(error) }, text);
-  });
+  };
+  await returnLogs(options).catch(warnOf('logs'));
+  await returnFiles(options, 'keep-both').catch(warnOf('files'));
   await dropTornLines(dataDirectory);
   const how = await launchOf(options, log, signal);
   await forgetAcknowledgements(options);

@@ -8,13 +8,13 @@ export const core = new RegExp(
     'member/(decide/.*|parts/deciding|act/(control-loop|promotion|handover|leave-record))',
     'member/replication/(?!replication-log).*',
     'domain/replication/(entitlement.*|synchronous-names)',
-    'member/observe/wal/.*',
+    'member/observe/(wal|primary)/.*',
     'domain/replication/(lost-wal|ancestry)',
     // The rules that allow destroying data, and their callers.
     'domain/permits/.*',
     'domain/backup/backup-(retention|ranges)',
     'member/act/(data-repair|repair-permits|copy-attempts)',
-    'adapters/postgres/(data/(replace-data|old-data|kept-data|compare|copy)|disk/places)',
+    'adapters/postgres/(data/(?!collations).*|disk/(places|exchange|sync))',
     'adapters/postgres/(wal|archive|promotion)/.*',
     'operations/(backup/(expiry|term|keeper|gaps|tasks)|import/(finish|databases))',
     'operations/(restore/.*|follower/.*|recovery/(verdict|commits))',
@@ -56,7 +56,10 @@ function shouldIgnore(path: Path): string | undefined {
 }
 
 export async function mutate(sources: ReadonlyMap<string, string>): Promise<Mutated> {
-  const texts = new Map([...sources].map(([name, text]) => [name, withRemovableSteps(name, text)]));
+  // Stryker takes all that stands before `as const` for a type, and would leave out the table of decisions.
+  const texts = new Map(
+    [...sources].map(([name, text]) => [name, withRemovableSteps(name, text.replaceAll(' as const', ''))]),
+  );
   const silent = new Proxy({}, { get: () => () => false }) as ConstructorParameters<typeof Instrumenter>[0];
   const { files, mutants } = await new Instrumenter(silent).instrument(
     [...texts].map(([name, content]) => ({ name, content, mutate: true })),

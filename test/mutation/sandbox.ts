@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PlaygroundError } from '../../playground/errors.js';
 import { repository } from '../../playground/paths.js';
+import type { Coverage } from './count-hits.js';
 import type { Mutant } from './mutants.js';
 
 /** A file of unit tests, or a seed of the simulation. */
@@ -17,9 +18,21 @@ export interface Check {
 
 export interface Measured extends Check {
   readonly ms: number;
-  /** How often it reaches each mutant. */
-  readonly hits: Readonly<Record<string, number>>;
+  /** For each mutant that it reaches, the names of the tests that do so. Empty if the whole check must run. */
+  readonly hits: Readonly<Record<string, readonly string[]>>;
 }
+
+interface Failure {
+  /** The end of the output. */
+  readonly output: string;
+  readonly isTimeout: boolean;
+}
+
+/** The limit for a check without a mutant. */
+const LONGEST_CHECK = 600_000;
+
+/** A run with a mutant hangs if it takes this many times as long as one without. */
+const HANG_FACTOR = 5;
 
 const compiled = ['src', 'test', 'bench', 'demo', 'playground', 'scripts', 'pgcm'];
 
@@ -47,22 +60,23 @@ export class Sandbox {
   async measure(check: Check): Promise<Measured> {
     const [file, start] = [join(this.#root, `${check.name}.json`), performance.now()];
     const args = ['--import', './dist/test/mutation/count-hits.js', ...check.args];
-    const failure = await this.#run(args, { PGCM_HITS: file }, 600_000);
+    const failure = await this.#run(args, { PGCM_HITS: file }, LONGEST_CHECK);
     if (failure !== undefined)
       throw new PlaygroundError(
-        `${check.name} fails without a mutant. Make npm test pass first.\n${failure}`,
+        `${check.name} fails without a mutant. Make npm test pass first.\n${failure.output}`,
       );
     return {
       ...check,
       ms: performance.now() - start,
-      hits: JSON.parse(readFileSync(file, 'utf8')) as Measured['hits'],
+      hits: testsByMutant(JSON.parse(readFileSync(file, 'utf8')) as Coverage),
     };
   }
 
-  /** Whether the check fails or hangs with this mutant. */
-  async kills({ args, ms, usesRealTime }: Measured, { id }: Mutant): Promise<boolean> {
-    const fails = async (): Promise<boolean> =>
-      (await this.#run(args, { __STRYKER_ACTIVE_MUTANT__: id }, Math.ceil(20_000 + 8 * ms))) !== undefined;
+  /** Whether the tests that reach this mutant fail or hang with it. */
+  async kills({ args, ms, usesRealTime, hits }: Measured, { id }: Mutant): Promise<boolean> {
+    const names = (hits[id] ?? []).map((name) => name.replaceAll(/[$()*+./?[\\\]^{|}]/g, '\\$&'));
+    const chosen = [...names.map((name) => `--test-name-pattern=^${name}$`), ...args];
+    const fails = (): Promise<boolean> => this.#fails(chosen, id, 2 * HANG_FACTOR * ms);
     return (await fails()) && (!usesRealTime || (await fails()));
   }
 
@@ -70,12 +84,21 @@ export class Sandbox {
     rmSync(this.#folder, { recursive: true, force: true, maxRetries: 5 });
   }
 
-  /** @returns the end of the output of a failure */
+  /** A timeout counts only if the same tests are quick without the mutant right afterwards. Otherwise the machine is busy. */
+  async #fails(args: readonly string[], id: string, limit: number): Promise<boolean> {
+    const failure = await this.#run(args, { __STRYKER_ACTIVE_MUTANT__: id }, Math.ceil(limit));
+    if (failure?.isTimeout !== true) return failure !== undefined;
+    const start = performance.now();
+    await this.#run(args, {}, LONGEST_CHECK);
+    const needed = HANG_FACTOR * (performance.now() - start);
+    return needed <= limit || this.#fails(args, id, 2 * needed);
+  }
+
   async #run(
     args: readonly string[],
     variables: NodeJS.ProcessEnv,
     timeout: number,
-  ): Promise<string | undefined> {
+  ): Promise<Failure | undefined> {
     const { signal } = this;
     // A killed test leaves its temporary files behind.
     const env = {
@@ -92,12 +115,24 @@ export class Sandbox {
       killSignal: 'SIGKILL',
       maxBuffer: 2 ** 26,
     } as const;
-    const failure = await new Promise<string | undefined>((resolve) => {
+    const failure = await new Promise<Failure | undefined>((resolve) => {
       execFile(this.node, ['--max-old-space-size=1024', ...args], options, (error, stdout, stderr) =>
-        resolve(error === null ? undefined : (stdout + stderr).slice(-2_000)),
+        resolve(
+          error === null
+            ? undefined
+            : { output: (stdout + stderr).slice(-2_000), isTimeout: error.killed === true },
+        ),
       );
     });
     signal.throwIfAborted();
     return failure;
   }
+}
+
+function testsByMutant(coverage: Coverage): Measured['hits'] {
+  const tests: Record<string, string[]> = {};
+  for (const [name, hits] of Object.entries(coverage.perTest))
+    for (const id of Object.keys(hits)) (tests[id] ??= []).push(name);
+  for (const id of Object.keys(coverage.static)) tests[id] = [];
+  return tests;
 }

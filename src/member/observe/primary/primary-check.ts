@@ -93,8 +93,10 @@ export class PrimaryCheck {
     isClaimed: boolean,
     signal: AbortSignal,
   ): Promise<View['primary']> {
-    const { member } = this.#options;
+    const { member, shared } = this.#options;
     this.#noteLocal();
+    const isStopping = shared.report(record?.primary ?? '')?.state === 'stopping';
+    this.#shutdownSince = isStopping ? (this.#shutdownSince ?? monotonic()) : undefined;
     if (record === undefined || local === 'primary') {
       this.#options.host.watch(undefined);
       this.#lostSince = undefined;
@@ -125,8 +127,6 @@ export class PrimaryCheck {
     const listed = shared.member(record.primary);
     const [, apiPort = ''] = /:(\d+)$/.exec(listed?.api ?? '') ?? [];
     host.watch(listed && { host: listed.address, port: Number(apiPort) });
-    const isStopping = shared.report(record.primary)?.state === 'stopping';
-    this.#shutdownSince = isStopping ? (this.#shutdownSince ?? monotonic()) : undefined;
     const portDecides = this.#judge(record, true).state !== this.#judge(record, false).state;
     this.#isPortRefused =
       portDecides && listed !== undefined && (await this.#refuses(listed, record, signal));

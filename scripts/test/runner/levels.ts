@@ -8,7 +8,7 @@ export type Level = 'basic' | 'ci' | 'gate' | 'integrations';
  * `demo` moves and kills a primary under pooled clients. None of these files may choose a version of PgBouncer: the
  * runner does not build the backport for them, because that takes minutes.
  */
-const onRealPrograms = oneOf('contract: (demo|etcd-client|pgbouncer-pausing|postgres|proxy)');
+const onRealPrograms = oneOf('contract: (backup-flush|demo|etcd-client|pgbouncer-pausing|postgres|proxy)');
 
 /** `npm test` must end within five minutes. */
 const tooLong = oneOf(

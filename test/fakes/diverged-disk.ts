@@ -74,9 +74,9 @@ export class DivergedDisk extends MemberDisk {
   }
 
   /** `own` or `new` if all parts of the data agree. */
-  get content(): string {
-    const wal = this.read(`data/pg_wal/${segment(2, 0)}`) ?? this.read(`data/pg_wal/${segment(1, 0)}`);
-    const tables = ['base/table', 'pg_tblspc/9/PG_15_1/table'].map((path) => this.read(`data/${path}`));
+  contentOf(data: string): string {
+    const wal = this.read(`${data}/pg_wal/${segment(2, 0)}`) ?? this.read(`${data}/pg_wal/${segment(1, 0)}`);
+    const tables = ['base/table', 'pg_tblspc/9/PG_15_1/table'].map((path) => this.read(`${data}/${path}`));
     return [...new Set([...tables, wal])].map(String).join(' and ');
   }
 }

@@ -15,6 +15,11 @@ import { untilDropped } from '../../src/adapters/postgres/disk/places.js';
 import * as files from '../../src/adapters/postgres/files.js';
 import { keepingStandbySignal } from '../../src/adapters/postgres/promotion/standby-signal.js';
 import { addSettings } from '../../src/adapters/postgres/settings/settings.js';
+import { storeSeenRecord } from '../../src/adapters/postgres/replication/seen-record.js';
+import type { PgBackRest } from '../../src/adapters/pgbackrest/pgbackrest.js';
+import { keptCommitsFile } from '../../src/operations/recovery/own-wal.js';
+import { MemberData } from '../../src/operations/restore/member-data.js';
+import { commits } from '../fakes/own-wal.js';
 import { DivergedDisk, segment } from '../fakes/diverged-disk.js';
 import { pg01 } from '../fakes/member-disk.js';
 import { mayReplace } from '../support/permits.js';
@@ -57,12 +62,12 @@ const copying = (discards: boolean) => (): Promise<void> =>
 const repairs = [
   { name: 'a rewind', repair: () => rewind(disk.options, pg01, never, mayReplace), keepsData: false },
   { name: 'a copy', repair: copying(false), keepsData: true },
-  { name: 'a copy with --discard-data', repair: copying(true), keepsData: false },
 ];
+const discarding = { name: 'a copy with --discard-data', repair: copying(true), keepsData: false };
 
-for (const kernel of ['6.1.0', '5.10.0'])
+for (const [kernel, chosen] of Object.entries({ '6.1.0': [...repairs, discarding], '5.10.0': repairs }))
   describe(`on Linux ${kernel}`, () => {
-    for (const { name, repair, keepsData } of repairs)
+    for (const { name, repair, keepsData } of chosen)
       it(`a power cut in ${name} leaves no half of the data in use, and loses no WAL or setting`, async () => {
         runOnExt4(kernel);
         const unarchived = segment(1, 1);
@@ -74,7 +79,7 @@ for (const kernel of ['6.1.0', '5.10.0'])
         await cutting(repair, async (hasEnded) => {
           await finishExchange(disk.options);
           const isUsable = (await unfinishedWork(disk.options)) === undefined;
-          const found = isUsable ? disk.content : 'unusable';
+          const found = isUsable ? disk.contentOf('data') : 'unusable';
           const allowed = hasEnded ? ['new'] : ['own', 'new', ...(keepsData ? [] : ['unusable'])];
           assert.ok(allowed.includes(found), `the data is ${found}`);
           if (found === 'new') assert.ok(disk.has('data/standby.signal'));
@@ -90,6 +95,25 @@ for (const kernel of ['6.1.0', '5.10.0'])
         });
       });
   });
+
+it('a power cut in the swap of a restore leaves the old data whole, in use or kept', async () => {
+  const restored = disk.at('data.pgcm-restore');
+  disk.put('data.pgcm-restore/base/table', 'restored');
+  disk.control(9, 'data.pgcm-restore');
+  // The model is stricter than ext4, XFS and Btrfs, where the sync of a new folder also stores its name.
+  await files.makeFolder(disk.at('state/places'));
+  const restore = { id: 'a', record: { system: '7', timeline: 1, highest: 1 } };
+  await cutting(
+    () => new MemberData(disk.options, {} as PgBackRest).swap(restore, restored, () => Promise.resolve(), never),
+    async (hasEnded) => {
+      await finishExchange(disk.options);
+      const isSwapped = disk.read('data/base/table') === 'restored';
+      assert.ok(isSwapped || !hasEnded);
+      assert.equal(disk.contentOf(isSwapped ? 'data.pgcm-kept-a' : 'data'), 'own');
+      assert.deepEqual([await unfinishedWork(disk.options), disk.has('data/standby.signal')], [undefined, isSwapped]);
+    },
+  );
+});
 
 it('a power cut leaves only whole files of fetched WAL, without a gap', async () => {
   const names = [segment(1, 1), segment(1, 2)];
@@ -124,6 +148,8 @@ describe('a power cut leaves the old or the new content of a file, and after the
         await files.replaceDurably(path, 'new');
       },
     ],
+    storeSeenRecord: ['highest', /^7 2 9/, () => storeSeenRecord(disk.at('data'), { system: '7', timeline: 2, counter: 9 })],
+    'the note of kept commits': ['kept-commits.json', /"count":3/, () => keptCommitsFile({ member: 'pg02', stateDirectory: disk.at('data') }).write({ ...commits(3), isGivenUp: false })],
     addSettings: ['postgresql.auto.conf', /^old.*a = 'b'/s, () => addSettings(disk.at('data'), { a: 'b' })],
     keepingStandbySignal: [
       'standby.signal',

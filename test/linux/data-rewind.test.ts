@@ -31,7 +31,7 @@ async function outcome(): Promise<string> {
     () => 'done',
     (error: unknown) => (error as PgcmError).code,
   );
-  return `${result}, ${disk.content}, ${(await unfinishedWork(disk.options)) ?? 'usable'}`;
+  return `${result}, ${disk.contentOf('data')}, ${(await unfinishedWork(disk.options)) ?? 'usable'}`;
 }
 
 const ownControl = (values: Record<string, string>): void =>

@@ -1,0 +1,84 @@
+// A member that stops waiting too early becomes the primary without the commits of another.
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { MemberReport } from '../../src/domain/cluster/coordination.js';
+import type { Entitlement } from '../../src/domain/replication/entitlement.js';
+import { WalContest } from '../../src/member/observe/wal/contest.js';
+import { memberReport } from '../fakes/checkup.js';
+import { FakeOwnWal } from '../fakes/own-wal.js';
+import { blockFor, useVirtualTime } from '../support/virtual-time.js';
+
+const HOUR = 3_600_000;
+
+useVirtualTime({ limit: 10 * HOUR });
+
+/** The restarted member pg02, whose WAL ends at 0/200. pg03 is its only rival. */
+class Restarted {
+  rival: Partial<MemberReport> | undefined;
+  rivalsFailedClaims = 0;
+  missesPrimary = true;
+  readonly entitled = new Map(['pg02', 'pg03'].map((name) => [name, 0n]));
+  readonly shared = {
+    hearsEtcd: true,
+    coordination: { members: [{ name: 'pg03' }] } as never,
+    report: (name: string) => (name === 'pg03' ? this.rival && memberReport(name, this.rival) : undefined),
+    failedClaims: (name: string) => (name === 'pg03' ? this.rivalsFailedClaims : 0),
+  };
+  readonly contest = new WalContest({ member: 'pg02', shared: this.shared, wal: new FakeOwnWal(), onChange: () => undefined });
+
+  look(): ReturnType<WalContest['look']> {
+    const { entitled, missesPrimary } = this;
+    const record: Entitlement = { system: '7', counter: 1, primary: 'pg01', timeline: 1, highest: 1, claim: undefined, entitled };
+    const replay = { run: 'second', hasReadAll: true, position: 0x200n, replayed: 0x200n };
+    return this.contest.look(record, { replay, missesPrimary, couldServe: true, mayOffer: true }, new AbortController().signal);
+  }
+
+  /** For how many seconds it waits for its rival. */
+  patience(): number {
+    let seconds = 0;
+    for (; seconds < 600 && this.look().awaited !== undefined; seconds += 1) blockFor(1_000);
+    return seconds;
+  }
+
+  /** Lets an hour pass in which it has a primary, or no etcd. */
+  interrupt(by: 'a primary' | 'an outage of etcd'): void {
+    [this.missesPrimary, this.shared.hearsEtcd] = by === 'a primary' ? [false, true] : [true, false];
+    this.look();
+    blockFor(HOUR);
+    this.look();
+    this.missesPrimary = this.shared.hearsEtcd = true;
+  }
+}
+
+const donor = { walOffer: 0x300n, walOfferFrom: 0x200n };
+
+describe('each wait of an election counts from the begin of the present one', () => {
+  const rivals: Record<string, [seconds: number, Partial<MemberReport> | undefined, ('fails' | 'is not entitled')?]> = {
+    'is silent': [30, undefined],
+    'has more WAL': [90, { walEnd: 0x300n }],
+    'has more WAL, and three failed claims': [30, { walEnd: 0x300n }, 'fails'],
+    'may offer WAL': [10, {}, 'is not entitled'],
+    'offers more WAL': [30, donor, 'is not entitled'],
+  };
+  for (const [name, [seconds, report, standing]] of Object.entries(rivals))
+    for (const cause of ['a primary', 'an outage of etcd'] as const)
+      it(`${seconds} s for a member that ${name}, also after ${cause}`, () => {
+        const member = new Restarted();
+        member.rival = report;
+        if (standing === 'fails') member.rivalsFailedClaims = 3;
+        if (standing === 'is not entitled') member.entitled.delete('pg03');
+        assert.equal(member.patience(), seconds);
+        member.interrupt(cause);
+        assert.equal(member.patience(), seconds);
+      });
+});
+
+it('a donor whose WAL did not fit is asked again in the next election', () => {
+  const member = new Restarted();
+  member.rival = donor;
+  member.entitled.delete('pg03');
+  member.contest.passOver(member.look().donor ?? assert.fail());
+  assert.equal(member.look().donor, undefined);
+  member.interrupt('a primary');
+  assert.equal(member.look().donor?.name, 'pg03');
+});

@@ -104,13 +104,17 @@ it('a power cut in the swap of a restore leaves the old data whole, in use or ke
   await files.makeFolder(disk.at('state/places'));
   const restore = { id: 'a', record: { system: '7', timeline: 1, highest: 1 } };
   await cutting(
-    () => new MemberData(disk.options, {} as PgBackRest).swap(restore, restored, () => Promise.resolve(), never),
+    () =>
+      new MemberData(disk.options, {} as PgBackRest).swap(restore, restored, () => Promise.resolve(), never),
     async (hasEnded) => {
       await finishExchange(disk.options);
       const isSwapped = disk.read('data/base/table') === 'restored';
       assert.ok(isSwapped || !hasEnded);
       assert.equal(disk.contentOf(isSwapped ? 'data.pgcm-kept-a' : 'data'), 'own');
-      assert.deepEqual([await unfinishedWork(disk.options), disk.has('data/standby.signal')], [undefined, isSwapped]);
+      assert.deepEqual(
+        [await unfinishedWork(disk.options), disk.has('data/standby.signal')],
+        [undefined, isSwapped],
+      );
     },
   );
 });
@@ -148,8 +152,20 @@ describe('a power cut leaves the old or the new content of a file, and after the
         await files.replaceDurably(path, 'new');
       },
     ],
-    storeSeenRecord: ['highest', /^7 2 9/, () => storeSeenRecord(disk.at('data'), { system: '7', timeline: 2, counter: 9 })],
-    'the note of kept commits': ['kept-commits.json', /"count":3/, () => keptCommitsFile({ member: 'pg02', stateDirectory: disk.at('data') }).write({ ...commits(3), isGivenUp: false })],
+    storeSeenRecord: [
+      'highest',
+      /^7 2 9/,
+      () => storeSeenRecord(disk.at('data'), { system: '7', timeline: 2, counter: 9 }),
+    ],
+    'the note of kept commits': [
+      'kept-commits.json',
+      /"count":3/,
+      () =>
+        keptCommitsFile({ member: 'pg02', stateDirectory: disk.at('data') }).write({
+          ...commits(3),
+          isGivenUp: false,
+        }),
+    ],
     addSettings: ['postgresql.auto.conf', /^old.*a = 'b'/s, () => addSettings(disk.at('data'), { a: 'b' })],
     keepingStandbySignal: [
       'standby.signal',

@@ -5,6 +5,7 @@ import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { mayExpire } from '../../src/domain/permits/expiry.js';
 import { mayReplaceFollowerData } from '../../src/domain/permits/follower-data.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
+import { timelineInDoubt, withUnprovenPromotion } from '../../src/domain/replication/lost-wal.js';
 import { mustStartSealed, permitRepair } from '../../src/member/act/repair-permits.js';
 import type { View } from '../../src/member/decide/decide.js';
 import { pg01 } from '../fakes/member-disk.js';
@@ -35,7 +36,9 @@ describe('the permit for a repair', () => {
     for (const note of [undefined, { ...commits(3), isGivenUp: true }]) {
       const parts = member({ primary: 'pg03' });
       parts.wal.note = note;
-      await assert.rejects(permitRepair(parts, pg01, { state: 'standby', order: 'rebuild' }, never), { code: 'conflict' });
+      await assert.rejects(permitRepair(parts, pg01, { state: 'standby', order: 'rebuild' }, never), {
+        code: 'conflict',
+      });
     }
   });
 });
@@ -46,10 +49,21 @@ it('data from before a join starts without a primary if it is entitled, because 
   assert.equal(await mustStartSealed(parts, { primary: 'lost' } as View, never), false);
 });
 
+it('after a promotion by hand, the commits are counted on the latest timeline that is in doubt', () => {
+  const { trusted } = member({ timeline: 5, highest: 5 }).shared;
+  const tails = [{ first: 2, last: 4, fork: 1n, received: 2n }];
+  assert.equal(timelineInDoubt({ ...withUnprovenPromotion(trusted, undefined), tails }, 4, true), 4);
+});
+
 describe('an expiry', () => {
   const day = (number: number): string => `2027-01-0${number}T00:00:00.000Z`;
   const backup = (number: number): Backup => ({
-    label: String(number), isFull: true, startedAt: day(number), endedAt: day(number), size: 1, storedSize: 1,
+    label: String(number),
+    isFull: true,
+    startedAt: day(number),
+    endedAt: day(number),
+    size: 1,
+    storedSize: 1,
   });
   const permit = (keep: string, firstBackupAt: string | undefined, newest = '3') =>
     mayExpire(
@@ -59,13 +73,24 @@ describe('an expiry', () => {
 
   it("keeps the WAL before a repository's first backup for as long as that backup", () => {
     const permits = [permit('2', day(2)), permit('2', undefined), permit('1', day(2)), permit('2', day(1))];
-    assert.deepEqual(permits.map((one) => one?.scope.includesWal), [false, false, true, true]);
+    assert.deepEqual(
+      permits.map((one) => one?.scope.includesWal),
+      [false, false, true, true],
+    );
   });
 
   it('needs a backup that can be restored', () => assert.equal(permit('1', undefined, 'gone'), undefined));
 });
 
 it("a follower's data is replaced only if it is incomplete or given up", () => {
-  const cases = [{ isComplete: true }, { isComplete: true, isGivenUp: false }, { isComplete: true, isGivenUp: true }, { isComplete: false }];
-  assert.deepEqual(cases.map((one) => mayReplaceFollowerData(one)?.ground), [undefined, undefined, 'given-up', 'exists-elsewhere']);
+  const cases = [
+    { isComplete: true },
+    { isComplete: true, isGivenUp: false },
+    { isComplete: true, isGivenUp: true },
+    { isComplete: false },
+  ];
+  assert.deepEqual(
+    cases.map((one) => mayReplaceFollowerData(one)?.ground),
+    [undefined, undefined, 'given-up', 'exists-elsewhere'],
+  );
 });

@@ -1,6 +1,7 @@
 // A member that stops waiting too early becomes the primary without the commits of another.
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import { WalContest } from '../../src/member/observe/wal/contest.js';
@@ -17,6 +18,8 @@ class Restarted {
   rival: Partial<MemberReport> | undefined;
   rivalsFailedClaims = 0;
   missesPrimary = true;
+  hasReadAll = true;
+  readonly wal = new FakeOwnWal();
   readonly entitled = new Map(['pg02', 'pg03'].map((name) => [name, 0n]));
   readonly shared = {
     hearsEtcd: true,
@@ -24,13 +27,30 @@ class Restarted {
     report: (name: string) => (name === 'pg03' ? this.rival && memberReport(name, this.rival) : undefined),
     failedClaims: (name: string) => (name === 'pg03' ? this.rivalsFailedClaims : 0),
   };
-  readonly contest = new WalContest({ member: 'pg02', shared: this.shared, wal: new FakeOwnWal(), onChange: () => undefined });
+  readonly contest = new WalContest({
+    member: 'pg02',
+    shared: this.shared,
+    wal: this.wal,
+    onChange: () => undefined,
+  });
 
   look(): ReturnType<WalContest['look']> {
     const { entitled, missesPrimary } = this;
-    const record: Entitlement = { system: '7', counter: 1, primary: 'pg01', timeline: 1, highest: 1, claim: undefined, entitled };
-    const replay = { run: 'second', hasReadAll: true, position: 0x200n, replayed: 0x200n };
-    return this.contest.look(record, { replay, missesPrimary, couldServe: true, mayOffer: true }, new AbortController().signal);
+    const record: Entitlement = {
+      system: '7',
+      counter: 1,
+      primary: 'pg01',
+      timeline: 1,
+      highest: 1,
+      claim: undefined,
+      entitled,
+    };
+    const replay = { run: 'second', hasReadAll: this.hasReadAll, position: 0x200n, replayed: 0x200n };
+    return this.contest.look(
+      record,
+      { replay, missesPrimary, couldServe: true, mayOffer: true },
+      new AbortController().signal,
+    );
   }
 
   /** For how many seconds it waits for its rival. */
@@ -53,7 +73,10 @@ class Restarted {
 const donor = { walOffer: 0x300n, walOfferFrom: 0x200n };
 
 describe('each wait of an election counts from the begin of the present one', () => {
-  const rivals: Record<string, [seconds: number, Partial<MemberReport> | undefined, ('fails' | 'is not entitled')?]> = {
+  const rivals: Record<
+    string,
+    [seconds: number, Partial<MemberReport> | undefined, ('fails' | 'is not entitled')?]
+  > = {
     'is silent': [30, undefined],
     'has more WAL': [90, { walEnd: 0x300n }],
     'has more WAL, and three failed claims': [30, { walEnd: 0x300n }, 'fails'],
@@ -81,4 +104,35 @@ it('a donor whose WAL did not fit is asked again in the next election', () => {
   assert.equal(member.look().donor, undefined);
   member.interrupt('a primary');
   assert.equal(member.look().donor?.name, 'pg03');
+});
+
+it('a member reads the end of its WAL again in the next election', async () => {
+  const member = new Restarted();
+  member.hasReadAll = false;
+  for (const end of [0x300n, 0x400n]) {
+    member.wal.end = end;
+    member.look();
+    await setImmediate();
+    assert.equal(member.look().walEnd, end);
+    member.interrupt('a primary');
+  }
+});
+
+describe("an offer counts only if the donor has checked its WAL from this member's end on", () => {
+  for (const [walOfferFrom, walOffer, expected] of [
+    [0x200n, 0x300n, 'fetches'],
+    [0x100n, 0x300n, 'fetches'],
+    [0x201n, 0x300n, 'waits'],
+    [0x100n, 0x1ffn, 'waits'],
+    [0x100n, 0x200n, 'goes on'],
+    [0x200n, 0x1ffn, 'goes on'],
+    [0x201n, 0x200n, 'goes on'],
+  ] as const)
+    it(`at 512, with an offer from ${walOfferFrom} to ${walOffer}, it ${expected}`, () => {
+      const member = new Restarted();
+      member.rival = { walOffer, walOfferFrom };
+      member.entitled.delete('pg03');
+      const standing = member.look();
+      assert.equal(standing.donor ? 'fetches' : standing.awaited ? 'waits' : 'goes on', expected);
+    });
 });

@@ -16,7 +16,7 @@ useVirtualTime({ limit: 10 * HOUR });
 /** The restarted member pg02, whose WAL ends at 0/200. pg03 is its only rival. */
 class Restarted {
   rival: Partial<MemberReport> | undefined;
-  rivalsFailedClaims = 0;
+  readonly failedClaims: Record<string, number> = {};
   missesPrimary = true;
   hasReadAll = true;
   readonly wal = new FakeOwnWal();
@@ -25,7 +25,7 @@ class Restarted {
     hearsEtcd: true,
     coordination: { members: [{ name: 'pg03' }] } as never,
     report: (name: string) => (name === 'pg03' ? this.rival && memberReport(name, this.rival) : undefined),
-    failedClaims: (name: string) => (name === 'pg03' ? this.rivalsFailedClaims : 0),
+    failedClaims: (name: string) => this.failedClaims[name] ?? 0,
   };
   readonly contest = new WalContest({
     member: 'pg02',
@@ -88,7 +88,7 @@ describe('each wait of an election counts from the begin of the present one', ()
       it(`${seconds} s for a member that ${name}, also after ${cause}`, () => {
         const member = new Restarted();
         member.rival = report;
-        if (standing === 'fails') member.rivalsFailedClaims = 3;
+        if (standing === 'fails') member.failedClaims['pg03'] = 3;
         if (standing === 'is not entitled') member.entitled.delete('pg03');
         assert.equal(member.patience(), seconds);
         member.interrupt(cause);
@@ -135,4 +135,36 @@ describe("an offer counts only if the donor has checked its WAL from this member
       const standing = member.look();
       assert.equal(standing.donor ? 'fetches' : standing.awaited ? 'waits' : 'goes on', expected);
     });
+});
+
+describe('the longer WAL of a donor', () => {
+  const cases: Record<string, [isFetched: boolean, prepare: (member: Restarted) => unknown]> = {
+    'whatever state it reports beside its offer': [
+      true,
+      (member) => (member.rival = { ...donor, state: 'stopping' }),
+    ],
+    'after a failed promotion, which may have left the timeline': [
+      false,
+      (member) => (member.failedClaims['pg02'] = 1),
+    ],
+  };
+  for (const [name, [isFetched, prepare]] of Object.entries(cases))
+    it(`is ${isFetched ? '' : 'not '}fetched ${name}`, () => {
+      const member = new Restarted();
+      member.rival = donor;
+      member.entitled.delete('pg03');
+      prepare(member);
+      assert.equal(member.look().donor !== undefined, isFetched);
+    });
+});
+
+it('a replay that stands still gets its 30 s from the end of the reading of its files', async () => {
+  const member = new Restarted();
+  member.hasReadAll = false;
+  member.wal.end = 0x300n;
+  member.rival = { walEnd: 0x100n };
+  member.look();
+  blockFor(20_000);
+  await setImmediate();
+  assert.equal(member.patience(), 30);
 });

@@ -72,7 +72,11 @@ describe('a switchover that would lose data', () => {
     cluster.faults.set('checkpoint', () => delay(1_500).then(() => void (found = CARTS)));
     const report = await run(
       cluster,
-      searching(cluster, () => Promise.resolve(found), { checkpointTimeout: 10_000, pauseExpiry: 25_000, promoteTimeout: 25_000 }),
+      searching(cluster, () => Promise.resolve(found), {
+        checkpointTimeout: 10_000,
+        pauseExpiry: 25_000,
+        promoteTimeout: 25_000,
+      }),
     );
     assert.deepEqual(
       [report.status, order(cluster).includes('pause'), leftovers(cluster)],

@@ -139,6 +139,9 @@ describe("a member whose timeline is not the cluster's, although the record may 
 
   it('one by pgcm, then one by hand: the first primary and its standby keep their commits, also if the WAL to compare is gone', async () => {
     await loseOldPrimary();
+    // Otherwise it would get the new timeline through the old primary.
+    await other.ask(`ALTER SYSTEM SET primary_conninfo = ''`);
+    await other.ask('SELECT pg_reload_conf()');
     for (const member of [sync, old]) {
       member.start();
       assert.equal(await cluster.primary(old), sync);

@@ -47,9 +47,9 @@ function promoted(before: Entitlement, member: string): Entitlement {
 }
 
 /** pg02, whose data is on `timeline`, and which has last followed the record `last`. */
-function returning(timeline: number, last: Entitlement | undefined = record) {
+function returning(timeline: number, last: Entitlement = record) {
   const wal = new FakeOwnWal();
-  [wal.newest, wal.known] = [timeline, last && pastIn(last)];
+  [wal.newest, wal.known] = [timeline, pastIn(last)];
   const { commits: own } = walParts(wal);
   return { wal, own, examine: (now: Entitlement) => own.examine(now, primary, false, never) };
 }
@@ -240,7 +240,9 @@ describe("an older copy of etcd's data", () => {
       const data = await examine(now);
       assert.deepEqual(wal.compared, [[last.timeline, true]]);
       assert.match(
-        String(mayReplaceData({ member: 'pg02', source: 'pg01', record: now, data, order: undefined })),
+        JSON.stringify(
+          mayReplaceData({ member: 'pg02', source: 'pg01', record: now, data, order: undefined }),
+        ),
         /has 5 commits/,
       );
     });

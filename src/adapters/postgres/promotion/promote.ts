@@ -69,6 +69,12 @@ const FLUSH = `
 /** The old primary enforces the limit of its shutdown, and ends the stream. This margin covers its late start. */
 const SHUTDOWN_MARGIN: Milliseconds = 250;
 
+/**
+ * If the stream outlasts that, the old primary's pgcm is late or dead. A late one gets this much longer to send the last
+ * commits, or to withdraw the request.
+ */
+const LATE_START: Milliseconds = 2_000;
+
 /** How often to wake the startup process, and to look whether it has exited. */
 const WAKE_INTERVAL: Milliseconds = 2;
 
@@ -123,7 +129,8 @@ async function promoteHolding(
       await disableRestoreCommand(options, connection, log, on);
       await held.hold(() => unreplayedOn(connection));
       const processes = await recoveryProcesses(connection);
-      if (shutdown !== undefined) await untilStreamEnds(processes, shutdown + SHUTDOWN_MARGIN, on);
+      if (shutdown !== undefined)
+        await untilStreamEnds(processes, shutdown + (shutdown > 0 ? LATE_START : SHUTDOWN_MARGIN), on);
       await keepingStandbySignal(dataDirectory, async () => {
         await connection.query('SELECT pg_promote(false)');
         if (!(await untilRecoveryEnds(processes, on))) await connection.query(END_BLOCKERS);

@@ -215,7 +215,8 @@ export class OperationRunner implements Service {
         const attempt = attemptOf(operation);
         const job = { kind: next.hasMoved ? 'result' : 'move', to: next.operation.to, attempt } as const;
         const result = await unlessAborted(switchover(job, next.operation.switchoverOptions), signal);
-        return { ...withResult(next, result), stuck, steps: [...steps, ''] };
+        const after = withResult(next, result);
+        return { ...after, stuck, steps: [...after.steps, ''] };
       }
       case 'trial':
       case 'rehearsal': {

@@ -38,7 +38,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'failover',
     [
-      'native|native-(crashes|hazards|logins|lost-slot|lost-wal|rebuild|network|reports|serving|settings|starting|stuck|twin|without-etcd)',
+      'native|native-(crashes|hazards|logins|lost-slot|lost-wal|rebuild|network|reports|serving|settings|sort-order|starting|stuck|twin|without-etcd)',
       'regression-suite|torture|standby-lost|hanging-disk|slow-disks|far-apart|idle-and-busy|watchdog|dependencies',
       'idle-counts|diverged-standby|failover-slots|full-disk-names|names-lock|replication-manager|synchronous-names',
     ],
@@ -105,7 +105,7 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'operations',
-    ['native-advice|native-operations(-faults)?|native-bad-page|native-size|slow-queries'],
+    ['native-advice|native-operations(-faults)?|native-move-losses|native-bad-page|native-size|slow-queries'],
     src('cli/operations/ domain/operations/ adapters/etcd/stores/operations/ member/act/orders'),
     below('src/operations', 'plan phases runner standstill restart-'),
     below('src/operations/kinds', 'configure maintain rebuild reload restart switchover'),

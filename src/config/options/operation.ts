@@ -247,13 +247,6 @@ export const operationOptions = {
     commands: ['restore'],
     explain: 'Returns to the data that the cluster had before the last restore.',
   }),
-  'accept-loss': option({
-    kind: boolean(),
-    default: false,
-    commands: ['restore'],
-    explain:
-      'Restores from what the archive has, although the members may have newer commits. It counts only as a flag.',
-  }),
   discard: option({
     kind: boolean(),
     default: false,

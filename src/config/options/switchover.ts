@@ -39,7 +39,7 @@ const FORCE = byCommand({
     'it also accepts a member without room for a second copy.',
   import:
     'Proceeds although a member is down. pgcm import finish then ends the import even if the source is gone.',
-  init: 'With --from-backup, skips the check that the old cluster has stopped writing to the repository.',
+  init: 'With --from-backup, skips the check that the old cluster has stopped writing to the repository, and has not left it.',
   create: 'Skips the check that no other cluster writes to the repository from which the data is restored.',
   follow: 'Takes over without the check that the source has stopped writing to the repository.',
 });
@@ -213,11 +213,11 @@ export const switchoverOptions = {
   'accept-loss': option({
     kind: boolean(),
     default: false,
-    commands: moving,
+    commands: [...moving, 'restore'],
     explain:
       'Proceeds although the move of the primary, or an upgrade, loses the rows of unlogged tables, the state of ' +
       'unlogged sequences, or the replication slots of other programs. It also proceeds if pgcm cannot look for them. ' +
-      'It counts only as a flag.',
+      'A restore takes what the archive has, although the members may have newer commits. It counts only as a flag.',
   }),
   force: option({
     kind: boolean(),

@@ -166,6 +166,7 @@ export class Observer {
       signal,
     );
     const { keptCommits, donor } = wal.local;
+    this.stream.mayHaveTwin = wal.needsCopy;
     const { access } = this;
     const view: View = {
       maintenance: shared.maintenance,
@@ -179,6 +180,7 @@ export class Observer {
       stream: wal.kept === undefined ? this.stream.look(local, record, primary, signal) : 'differs',
       isPromotable: wal.isPromotable,
       ...(wal.mayLackWal && { mayLackWal: true }),
+      ...(wal.isUncompared && { isUncompared: true }),
       ...(donor !== undefined && donor.name !== this.stream.follows?.name && { hasNewDonor: true }),
       ...(keptCommits !== undefined && { keepsCommits: true }),
       ...(this.#backlog.isShrinking(local.position, local.replayed, monotonic()) && { hasBacklog: true }),

@@ -9,6 +9,7 @@ import { isHarmless, type LostCommits } from '../../domain/replication/recovery.
 import type { Upstream } from '../../domain/server.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { countLostCommits } from './commits.js';
+import { pastFiles } from './twins.js';
 import { WalFiles } from './wal-files.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 import { hasUnarchivedWal, wasPrimary } from '../../adapters/postgres/archive/left-wal.js';
@@ -40,6 +41,7 @@ export function ownWal(options: ServerOptions): MemberWal {
       unmark: () => removeDurably(statePath(options.stateDirectory, 'earlier-data')),
     },
     kept: keptCommitsFile(options),
+    past: pastFiles(options, (...args) => reachOf(options, ...args)),
   };
 }
 

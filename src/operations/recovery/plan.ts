@@ -86,7 +86,7 @@ export interface RecoveryDecision {
   readonly all: StoredKeys;
   readonly lost: readonly Sighting[];
   readonly seen: readonly SeenRecord[];
-  readonly data: { readonly system: string; readonly lineage: Lineage };
+  readonly data: { readonly system: string; readonly lineage: Lineage } & Pick<Entitlement, 'adoptions'>;
   /** Absent if etcd stays. */
   readonly replaced:
     | { readonly cluster: string; readonly url: string; readonly apps: readonly string[] }
@@ -152,6 +152,7 @@ function recordFor({ self, seen, data }: RecoveryDecision, old: Entitlement): En
     timeline,
     claim: undefined,
     entitled: new Map([[self.name, position]]),
+    adoptions: data.adoptions?.length ? data.adoptions : undefined,
     counter: Math.max(old.counter, ...ours.map(({ counter }) => counter)) + COUNTERS_AHEAD,
     highest: Math.max(old.highest, timeline, ...ours.map((one) => one.timeline)) + TIMELINES_AHEAD,
   };
@@ -162,10 +163,9 @@ function noticeFor(
   earlier: RecoveryNotice | undefined,
 ): RecoveryNotice {
   const kept = data.lineage.slice(-MAX_TIMELINES);
+  const past = { system: data.system, kept, ...(data.adoptions?.length && { adoptions: data.adoptions }) };
   const hosts = lost.flatMap(({ member }): readonly LostHost[] =>
-    member === undefined
-      ? []
-      : [{ name: member.name, host: member.host, api: member.api, system: data.system, kept }],
+    member === undefined ? [] : [{ name: member.name, host: member.host, api: member.api, ...past }],
   );
   return {
     count: (earlier?.count ?? 0) + 1,

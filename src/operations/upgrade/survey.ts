@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { NO_ARCHIVE } from '../../domain/backup/backup.js';
 import { sortVerdict, type SortPolicy } from '../../domain/checks/sort-order.js';
-import { howToUpdate, IF_APT_LACKS_POSTGRES } from '../../domain/checks/versions.js';
+import { howToUpdate, IF_APT_LACKS_POSTGRES, postgresFault } from '../../domain/checks/versions.js';
 import { describeError, hasCode } from '../../domain/errors.js';
 import type { UpgradeFindings } from '../../domain/operations/upgrade-state.js';
 import { textOf, WRITTEN_TIMELINE } from '../../adapters/postgres/client/connection.js';
@@ -76,14 +76,18 @@ async function placeObstacles(tools: Tools, version: number): Promise<readonly s
     `SELECT current_setting('server_version_num')::int BETWEEN 170000 AND 170005 AS is_faulty`,
   );
   const isFixed = binDir !== '' && !binDir.includes(VERSION_PLACEHOLDER);
-  const isInstalled = async (): Promise<boolean> =>
-    (await tools.exec(await tools.program(version, 'pg_upgrade'), ['--version'])).status === 0;
+  const ask = async (): Promise<string | undefined> => {
+    const { status, stdout } = await tools.exec(await tools.program(version, 'pg_upgrade'), ['--version']);
+    return status === 0 ? /\d+(\.\d+)?/.exec(stdout)?.[0] : undefined;
+  };
+  const release = isFixed ? undefined : await ask().catch(() => undefined);
   return [
     isFixed &&
       `postgres-bin-dir names the programs of one version. Write ${VERSION_PLACEHOLDER} instead of the version, and restart pgcm supervise`,
     !isFixed &&
-      !(await isInstalled().catch(() => false)) &&
+      release === undefined &&
       `PostgreSQL ${version} is not installed. Run there: apt install postgresql-${version}. ${IF_APT_LACKS_POSTGRES}`,
+    release !== undefined && (postgresFault(release) ?? false),
     await readOuterFiles(tools.options, tools.signal).then(
       () => false as const,
       (error: unknown) => {

@@ -132,10 +132,8 @@ const REFUSED = 'the switchover was refused, and pgcm tries again';
 /** Only a switchover that has not got as far as pausing clients is repeated. */
 function afterFailure(world: World<MovingOperation>): Next {
   const { operation, waited } = world;
-  const { kind, phase, from, failure, losses, refusals = 0 } = operation;
-  // A restart has dealt with the standbys by now.
-  if (losses !== undefined)
-    return end(kind === 'restart' ? 'stopped' : 'refused', `the primary is still ${from}: ${failure}`);
+  const { phase, from, failure, losses, refusals = 0 } = operation;
+  if (losses !== undefined) return end('refused', `the primary is still ${from}: ${failure}`);
   if (endingOf(operation) !== 'refused' || refusals + 1 >= MAX_REFUSALS) {
     // The --force of an operation never overrides the checks of its switchover.
     const why = failure.replace(/use --force$/, 'run: pgcm failover --force');

@@ -65,8 +65,7 @@ export class RemoteSite {
 
   context(options: Partial<SwitchoverContext['options']> = {}): SwitchoverContext {
     return {
-      // These hosts have no role in PostgreSQL, so pgcm cannot see what a move loses.
-      ...this.cluster.context({ ...patient, acceptsLoss: true, ...options }),
+      ...this.cluster.context({ ...patient, ...options }),
       apis: this.supervises.map(({ api }) => api),
       topology: this.topologies,
     };

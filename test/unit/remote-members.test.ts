@@ -59,7 +59,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     assert.equal(outcome, 'done', message);
     assert.deepEqual([from?.name, to?.name, site.route], ['pg01', 'pg02', '10.77.0.12']);
     assert.equal(site.patroni.changes.length, 1);
-    assert.deepEqual(kinds(findings), ['notice no-role', 'notice loss-unknown']);
+    assert.deepEqual(kinds(findings), ['notice no-role']);
     const { deeds } = site.cluster;
     assert.ok(deeds.indexOf('pause app01') < deeds.indexOf('resume app01 10.77.0.12'));
   });
@@ -125,7 +125,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     await site.supervises[0]?.kill();
     const { outcome, message, findings } = await site.failover();
     assert.equal(outcome, 'done', message);
-    assert.deepEqual(kinds(findings), ['notice unreachable', 'notice no-role', 'notice loss-unknown']);
+    assert.deepEqual(kinds(findings), ['notice unreachable', 'notice no-role']);
   });
 
   it('move the primary even if one supervise cannot reach Patroni, and report this problem', async () => {
@@ -141,7 +141,7 @@ describe('two supervise processes for one Patroni cluster', () => {
     site.supervises[0] = { ...isolated, api };
     const { outcome, message, findings } = await site.failover();
     assert.equal(outcome, 'done', message);
-    assert.deepEqual(kinds(findings), ['notice manager-silent', 'notice no-role', 'notice loss-unknown']);
+    assert.deepEqual(kinds(findings), ['notice manager-silent', 'notice no-role']);
   });
 
   it('require --force for a switchover if a hung standby would delay the shutdown of the old primary', async () => {

@@ -95,7 +95,7 @@ describe('a switchover that would lose data', () => {
     assert.equal(report.status, 0);
   });
 
-  it('needs consent if pgcm has no role, but only --force if the primary admits nobody', async () => {
+  it('needs nothing if pgcm has no role, and --force if the primary admits nobody', async () => {
     const statusWith = async (change: Partial<PostgresInspection>, options: Options): Promise<number> => {
       const cluster = new FakeCluster();
       cluster.inspections.set('pg01', (found) => ({
@@ -105,8 +105,7 @@ describe('a switchover that would lose data', () => {
       return (await run(cluster, cluster.context(options))).status;
     };
     const [noRole, shutOut] = [{ withoutRole: 'no role' }, { withoutRole: 'full', accessCause: 'exhausted' }];
-    assert.equal(await statusWith(noRole, { force: true }), 3);
-    assert.equal(await statusWith(noRole, { acceptsLoss: true }), 0);
+    assert.equal(await statusWith(noRole, {}), 0);
     assert.equal(await statusWith(shutOut, {}), 3);
     assert.equal(await statusWith(shutOut, { force: true }), 0);
   });

@@ -28,16 +28,12 @@ export function blindFindings(primary: NodeFacts): readonly Finding[] {
     const text = `a switchover loses the replication slots of other programs, and pgcm could not look for any: ${failure}`;
     return [finding('loss-unknown', primary.name, text, 'to look yourself, run: TABLE pg_replication_slots')];
   }
+  // Without any role, pgcm works as pgsql-cluster-manager does, and could not read a lasting consent. See `no-role`.
+  if (accessCause === undefined) return [];
   const text =
     'a switchover loses the rows of unlogged tables and the replication slots of other programs, and pgcm cannot log in to look for any';
   // A primary that admits nobody needs --force anyway, and a failover would lose the same.
-  if (accessCause !== undefined)
-    return [
-      { ...finding('loss-unknown', primary.name, text, 'restore the logins first'), weight: 'overridable' },
-    ];
-  return [
-    finding('loss-unknown', primary.name, text, 'give pgcm a role in PostgreSQL: see docs/manual-setup.md'),
-  ];
+  return [{ ...finding('loss-unknown', primary.name, text, 'restore the logins first'), weight: 'overridable' }];
 }
 
 export function lostSlotFindings(facts: Facts, target: string): readonly Finding[] {

@@ -66,7 +66,7 @@ function withoutRole(
   const text =
     `pgcm cannot query PostgreSQL on this member (${why}). So pgcm does not see open transactions, and cannot run ` +
     'CHECKPOINT before the pause. In a switchover, clients wait until the old primary has written its ' +
-    `changed pages${size}`;
+    `changed pages${size}. pgcm also cannot warn of logical slots and unlogged tables, which a switchover loses`;
   const wayOut =
     'create a PostgreSQL role for pgcm as described in docs/manual-setup.md, and set postgres-password-file for supervise';
   const weigh = (writtenLately ?? 0) > LONG_CHECKPOINT ? finding : notice;

@@ -1,4 +1,3 @@
-import { describeFinding } from '../../domain/checks/finding.js';
 import { RESTART_PAUSE } from '../../domain/operations/upgrade.js';
 import { formatSeconds } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -28,7 +27,9 @@ export function beginInPlace(world: WorldOf<'restart'>): Next {
 export const inPlace: Pick<Planner<'restart'>, 'pause' | 'in-place' | 'rejoin' | 'resume'> = {
   pause(world) {
     const { operation, pause } = world;
-    const { id, from, switchoverOptions, isCancelled } = operation;
+    const { id, from, isCancelled } = operation;
+    // The checks before the pause are those of a move, which does not happen.
+    const switchoverOptions = { ...operation.switchoverOptions, 'accept-loss': 'true' };
     if (isCancelled) return end('cancelled', 'the steps so far stay in effect');
     if (world.timeline !== operation.timeline) return afterPromotion(world);
     switch (pause.kind) {
@@ -81,10 +82,9 @@ export const inPlace: Pick<Planner<'restart'>, 'pause' | 'in-place' | 'rejoin' |
 /** A fault has led to a failover, or to a start with recovery. */
 function afterPromotion(world: WorldOf<'restart'>): Next {
   const { operation, lastPrimary } = world;
-  const lost = (operation.losses ?? []).map(describeFinding).join('; ');
   const cause = operation.failure === '' ? '' : ` (${operation.failure})`;
   return end(
     'stopped',
-    `${operation.from} has failed during its restart${cause}, and ${lastPrimary} was promoted. That loses as much as a switchover: ${lost}. See: pgcm history`,
+    `${operation.from} has failed during its restart${cause}, and ${lastPrimary} was promoted. That loses as much as a switchover: ${lossesOf(world)}. See: pgcm history`,
   );
 }

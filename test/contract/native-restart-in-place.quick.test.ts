@@ -62,7 +62,9 @@ describe('a restart of a cluster whose primary has what no standby has', () => {
       const changing = pgcm(4, 'config', 'set', 'max_replication_slots=6', '--restart');
       // Once the change has passed its checks, the primary gets more slots than it allows.
       await eventually(() => postmasters() !== before, { limit: 120_000 });
-      await primary.ask(`SELECT count(pg_create_physical_replication_slot('p' || n)) FROM generate_series(1, 4) n`);
+      await primary.ask(
+        `SELECT count(pg_create_physical_replication_slot('p' || n)) FROM generate_series(1, 4) n`,
+      );
       assert.match(await changing, /does not start.*restored the last working settings/s);
     });
   });

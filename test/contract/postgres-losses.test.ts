@@ -6,6 +6,7 @@ import { switchoverFindings } from '../../src/checks/findings/all.js';
 import { unloggedFindings } from '../../src/checks/findings/losses.js';
 import { describeFinding } from '../../src/domain/checks/finding.js';
 import { rowOf } from '../../src/domain/checks/finding-kinds.js';
+import { withInspection } from '../fakes/facts.js';
 import { eventually } from '../support/eventually.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 import { loginOf, realFacts, run } from './real-facts.js';
@@ -85,32 +86,26 @@ describe('what a switchover names beforehand', () => {
     assert.equal(await said('physical-slots'), '');
   });
 
-  it('an unlogged table that has rows, or may get some from an open transaction', async (t) => {
-    const odd = `"Odd ""name'"`;
-    await run(pg01, `CREATE UNLOGGED TABLE ${odd} AS SELECT 1 AS id`);
-    assert.match(await said('unlogged-tables'), /: postgres.public.Odd "name' \(/);
-    await run(pg01, `DELETE FROM ${odd}`);
-    assert.equal(await said('unlogged-tables'), '');
-    assert.equal((await unloggedTables(loginOf(pg01), never, 'all')).count, 1);
-    const client = await pg01.connect();
-    t.after(() => client.end());
-    await client.query(`BEGIN; INSERT INTO ${odd} VALUES (2)`);
-    assert.match(await said('unlogged-tables'), /Odd/);
-    await client.query(`DROP TABLE ${odd}; COMMIT`);
+  it("no slot that Pacemaker's stock agent has made for a member", async () => {
+    await run(pg01, `SELECT pg_create_physical_replication_slot('ha_slot_pg02', true)`);
+    assert.match(await said('physical-slots'), /ha_slot_pg02/);
+    const { facts, options } = await realFacts({ pg01, pg02 });
+    const withStockAgent = withInspection(facts, 'pg01', ({ checkup, ...rest }) => ({
+      ...rest,
+      checkup: checkup && { ...checkup, runsPostgres: false },
+    }));
+    assert.ok(switchoverFindings(withStockAgent, options, 'own').every(({ kind }) => kind !== 'physical-slots'));
+    await run(pg01, `SELECT pg_drop_replication_slot('ha_slot_pg02')`);
   });
 
-  it("no table for which it would have to run the owner's code", async () => {
-    await run(
-      pg01,
-      `CREATE FUNCTION trap() RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1'`,
-      'CREATE UNLOGGED TABLE indexed AS SELECT 1 AS id',
-      'CREATE INDEX ON indexed ((id + trap()))',
-      'DELETE FROM indexed',
-      `CREATE OR REPLACE FUNCTION trap() RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN RAISE 'has run'; END $$`,
-    );
-    await assert.rejects(run(pg01, 'SELECT FROM indexed'), /has run/);
+  it('an unlogged table that is in use, also while it has no rows', async () => {
+    const odd = `"Odd ""name'"`;
+    await run(pg01, `CREATE UNLOGGED TABLE ${odd} AS SELECT 1 AS id`, `DELETE FROM ${odd}`);
+    assert.match(await said('unlogged-tables'), /: postgres.public.Odd "name' \(/);
+    await run(pg01, `TRUNCATE ${odd}`);
     assert.equal(await said('unlogged-tables'), '');
-    await run(pg01, 'DROP TABLE indexed');
+    assert.equal((await unloggedTables(loginOf(pg01), never, 'all')).count, 1);
+    await run(pg01, `DROP TABLE ${odd}`);
   });
 
   it('no table whose loss is accepted for good, however many come before the one that matters', async () => {

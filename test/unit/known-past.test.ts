@@ -72,7 +72,7 @@ describe('adoptions', () => {
     const { adoptions } = adopted;
     const { puts } = planFor({
       ...{ self: listed('pg01'), lost: [{ name: 'pg02', member: listed('pg02') } as Sighting], seen: [] },
-      ...{ replaced: undefined, authorityKey: undefined, now: new Date() },
+      ...{ replaced: undefined, authorityKey: undefined, sortsOtherwise: false, now: new Date() },
       all: [[keys.entitlement, entitlement.stored(record)]],
       data: { system: '7', lineage: lineageOf([], 3, 9n), adoptions },
     });

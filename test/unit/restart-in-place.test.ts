@@ -122,6 +122,14 @@ describe('a restart whose switchover would lose something', () => {
     assert.deepEqual(cluster.actions, []);
   });
 
+  it('says so in the dry run of a change with --restart', () => {
+    const cluster = clusterWithLosses();
+    const proposal = { ...EMPTY_SPEC, settings: { max_connections: '200' } };
+    const { message } = cluster.run({ kind: 'configure', proposal, flags: ['restart', 'dry-run'] });
+    assert.match(message, /restart a in place, because a switchover empties carts/);
+    assert.deepEqual([cluster.actions, cluster.spec], [[], EMPTY_SPEC]);
+  });
+
   it('leaves the primary running if the clients cannot be paused', () => {
     const cluster = clusterWithLosses();
     cluster.pauseProblem = 'a transaction stays open';

@@ -33,7 +33,9 @@ export function blindFindings(primary: NodeFacts): readonly Finding[] {
   const text =
     'a switchover loses the rows of unlogged tables and the replication slots of other programs, and pgcm cannot log in to look for any';
   // A primary that admits nobody needs --force anyway, and a failover would lose the same.
-  return [{ ...finding('loss-unknown', primary.name, text, 'restore the logins first'), weight: 'overridable' }];
+  return [
+    { ...finding('loss-unknown', primary.name, text, 'restore the logins first'), weight: 'overridable' },
+  ];
 }
 
 export function lostSlotFindings(facts: Facts, target: string): readonly Finding[] {
@@ -59,8 +61,13 @@ function lostPhysicalSlots(facts: Facts, target: string): readonly Finding[] {
       .flatMap((node) => (node.name === member ? (checkupOf(node)?.server?.slots ?? []) : []))
       .filter(({ logical }) => !logical);
   const kept = new Set(physicalOn(target).map(({ name }) => name));
+  // Pacemaker's stock agent makes the slots of the members itself, and puts a prefix before their names.
+  const namesOf = (slot: string): readonly string[] =>
+    checkupOf(primary)?.runsPostgres === true
+      ? [slot]
+      : [slot, ...[...slot.matchAll(/_/g)].map(({ index }) => slot.slice(index + 1))];
   const lost = physicalOn(primary.name).filter(
-    ({ name }) => !kept.has(name) && ownerOf(name, facts) === undefined,
+    ({ name }) => !kept.has(name) && namesOf(name).every((one) => ownerOf(one, facts) === undefined),
   );
   const wayOut = `to keep them, first run on ${target} for each: SELECT pg_create_physical_replication_slot('NAME', true). Afterwards, point the receiver to ${target}, and run on ${primary.name}: SELECT pg_drop_replication_slot('NAME')`;
   return inParts(lost).map((names) => {

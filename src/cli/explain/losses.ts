@@ -28,7 +28,7 @@ export const lossesGroup = {
       cure: 'Wait for it, or repeat it afterwards.',
     },
     'unlogged-tables': {
-      means: 'Unlogged tables have rows.',
+      means: 'Unlogged tables have rows, or have had some since their last `TRUNCATE` or `VACUUM`.',
       risk: 'These tables are empty on the new primary.',
       cure: 'To keep the rows, first run `ALTER TABLE ... SET LOGGED`. List a table that is only a cache in `pgcm.accept_loss`.',
       see: ['operations.md#unlogged-tables-and-slots'],

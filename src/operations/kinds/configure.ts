@@ -43,18 +43,17 @@ export const configure: Planner<'configure'> = {
     const warning = warnings.map((one) => `. Warning: ${one}`).join('');
     // These answers name only the settings that this change touches.
     const settings = pendingSettings(world);
+    const restartsFor = withRestartFor(world.operation.restartsFor, settings);
     if (world.operation.isDryRun) {
-      const who =
-        world.operation.restartsFor !== 'none'
-          ? ' pgcm would do that, and a restart of the primary moves it.'
-          : '';
-      const restart = settings.length === 0 ? '' : ` A restart would be needed for ${named(settings)}.${who}`;
-      return end('done', `the change is valid.${restart} Storing it closes no connection${warning}`);
+      const restart = settings.length === 0 ? '' : ` A restart would be needed for ${named(settings)}.`;
+      const text = `the change is valid.${restart} Storing it closes no connection${warning}`;
+      return settings.length === 0 || restartsFor === 'none'
+        ? end('done', text)
+        : beginRestart({ ...world, operation: { ...world.operation, restartsFor } }, text);
     }
     const trying = affected(world, present(world)).filter((name) => name !== world.primary);
     const text =
       (trying.length === 0 ? 'the change is valid' : `trying the change on ${named(trying)}`) + warning;
-    const restartsFor = withRestartFor(world.operation.restartsFor, settings);
     // This stores the present spec too. Members follow only a spec that exists, so they need one to go back to.
     return step(
       world,
@@ -96,11 +95,16 @@ function inEffect(world: WorldOf<'configure'>): Next {
       occupied(world).length === 0 ? '' : `. ${named(occupied(world))} gets it as soon as it can`;
     return end('done', `${stored} ${state}${later}${unasked}${restartAdvice(world)}`);
   }
+  return beginRestart(world, `a restart is needed for ${named(settings)}`);
+}
+
+/** The restart takes the members' last answers for its own. */
+function beginRestart(world: WorldOf<'configure'>, text: string): Next {
   if (world.passed !== undefined) {
     const why = `${describeJob(operationJob(world.passed))}. Then run: pgcm restart --pending`;
     return world.operation.isDryRun
       ? end('refused', why)
-      : end('stopped', `${stored} stored, but no member was restarted: ${why}`);
+      : end('stopped', `revision ${world.spec.revision} is stored, but no member was restarted: ${why}`);
   }
   const operation: OperationOf<'restart'> = {
     ...NO_PROGRESS.restart,
@@ -111,7 +115,7 @@ function inEffect(world: WorldOf<'configure'>): Next {
     isOnlyPending: true,
     includesServices: false,
   };
-  return { kind: 'step', text: `a restart is needed for ${named(settings)}`, operation };
+  return { kind: 'step', text, operation };
 }
 
 const settingsToRestartFor = (world: WorldOf<'configure'>): readonly string[] =>

@@ -18,30 +18,28 @@ const CONNECTIONS = 4;
 /** Fewer forgotten rows do a table no harm. */
 const MANY_CHANGES = 100_000;
 
-/** A larger table counts as having rows, until VACUUM or TRUNCATE has shrunk it. */
-const MOST_READ_BYTES = 16 * 1_024 ** 2;
-
 /** The sequence of an unlogged table starts anew together with its table. */
 const OF_UNLOGGED_TABLE = `
   SELECT FROM pg_depend d JOIN pg_class t ON t.oid = refobjid
   WHERE classid = 'pg_class'::regclass AND objid = c.oid AND refclassid = classid AND t.relpersistence = 'u'`;
 
-const lockedIn = (mode: string): string => `c.oid IN (
-  SELECT relation FROM pg_locks WHERE mode = '${mode}' AND relation IS NOT NULL
-    AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))`;
+const LOCKED = `
+  SELECT relation FROM pg_locks WHERE mode = 'AccessExclusiveLock' AND relation IS NOT NULL
+    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`;
 
-/** `unread`: only the content can tell. The rows of an open transaction would not be visible in it. */
+/**
+ * A table with pages counts as used even while it has no rows, because a queue may have some again at the move.
+ * `unread`: only the content can tell.
+ */
 const STATE = `CASE
-  WHEN ${lockedIn('AccessExclusiveLock')} THEN 'used'
+  WHEN c.oid IN (${LOCKED}) THEN 'used'
+  WHEN relkind = 'S' AND has_table_privilege(c.oid, 'SELECT') THEN 'unread'
   WHEN pg_relation_size(c.oid) = 0 THEN 'empty'
-  WHEN NOT has_table_privilege(c.oid, 'SELECT') OR ${lockedIn('RowExclusiveLock')} THEN 'used'
-  WHEN pg_table_size(c.oid) > ${MOST_READ_BYTES} THEN 'used'
-  ELSE 'unread' END`;
+  ELSE 'used' END`;
 
 /** The owner of a database can set its search_path, so the query sets its own. */
 const relationsWith = (state: string): string => `
   SET search_path = pg_catalog; SET lock_timeout = 100; SET statement_timeout = ${TIME_LIMIT}; SET jit = off;
-  SET row_security = off;
   SELECT c.oid::text, concat_ws('.', nspname, relname) AS name, format('%I.%I', nspname, relname) AS quoted,
          quote_literal(format('%I.%I', nspname, relname)) AS literal, seqstart::text AS start,
          CASE WHEN relpersistence = 'p' THEN 'unvacuumed' WHEN relkind = 'S' THEN 'sequences' ELSE 'tables' END AS what,
@@ -51,8 +49,7 @@ const relationsWith = (state: string): string => `
     WHEN relpersistence = 'u' THEN relkind = 'r' OR relkind = 'S' AND NOT EXISTS (${OF_UNLOGGED_TABLE})
     WHEN relpersistence = 'p' AND relkind IN ('r', 'm') THEN ${MANY_CHANGES} <=
       GREATEST(pg_stat_get_dead_tuples(c.oid), pg_stat_get_mod_since_analyze(c.oid))
-  END
-  ORDER BY pg_stat_get_live_tuples(c.oid)`;
+  END`;
 
 const LOCK_NOT_AVAILABLE = '55P03';
 const NO_SUCH_DATABASE = '3D000';
@@ -115,27 +112,18 @@ async function relationsIn(
       throw error;
     });
   const found: FoundRelation[] = [];
-  let hasSeenRows = false;
   for (const row of rows) {
     const [what, name, state] = [textOf(row['what']), textOf(row['name']), textOf(row['state'])];
     if (state === 'empty' || (what !== 'unvacuumed' && database.isExpendable(name))) continue;
-    // The tables that the statistics call emptiest come first. Reading the rest would not change the verdict.
-    if (state === 'unread' && !(what === 'tables' && hasSeenRows)) {
-      if (!(await isUsed(connection, row).catch(() => true))) continue;
-      hasSeenRows ||= what === 'tables';
-    }
+    if (state === 'unread' && !(await isUsedSequence(connection, row).catch(() => true))) continue;
     found.push({ what, name: `${database.name}.${name}` });
   }
   return found;
 }
 
-/**
- * The planner evaluates the functions in a table's index expressions, and would do so with pgcm's rights. So a table is
- * read with COPY, and the query of a sequence is planned only if its name still has the same OID.
- */
-async function isUsed(connection: Connection, row: Row): Promise<boolean> {
+/** A view could take the name, and run its owner's functions with pgcm's rights. So the query is planned only for the same OID. */
+async function isUsedSequence(connection: Connection, row: Row): Promise<boolean> {
   const [quoted, literal, oid, start] = ['quoted', 'literal', 'oid', 'start'].map((key) => textOf(row[key]));
-  if (row['what'] === 'tables') return (await connection.count(`COPY ${quoted} TO STDOUT`)) !== 0;
   const [answer] = await connection.query(`
     SELECT CASE WHEN ${literal}::regclass::oid = ${oid} THEN (SELECT is_called OR last_value <> ${start} FROM ${quoted}) END AS used`);
   return answer?.['used'] !== false;

@@ -140,20 +140,11 @@ export class Connection {
     return runWithDeadline(placeOf(this.#options), limit, signal, use, goesOn);
   }
 
-  /** Returns how many rows one statement has handled. The output of COPY TO STDOUT is discarded. */
-  async count(sql: string): Promise<number | null> {
-    return ((await this.#resultOf(sql)) as { readonly rowCount: number | null }).rowCount;
-  }
-
-  #resultOf(sql: string, values?: readonly unknown[]): Promise<unknown> {
+  async #send(sql: string, values?: readonly unknown[]): Promise<readonly Row[]> {
     const { client } = this.#pg;
     const send = (): Promise<unknown> =>
       values === undefined ? client.query(sql) : client.query(sql, [...values]);
-    return this.#quiet?.run(sql, send) ?? send();
-  }
-
-  async #send(sql: string, values?: readonly unknown[]): Promise<readonly Row[]> {
-    const result = await this.#resultOf(sql, values);
+    const result = await (this.#quiet?.run(sql, send) ?? send());
     const results = (Array.isArray(result) ? result : [result]) as { readonly rows: readonly Row[] }[];
     return results.find((r) => r.rows.length > 0)?.rows ?? [];
   }

@@ -38,7 +38,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'failover',
     [
-      'native|native-(crashes|hazards|logins|lost-slot|lost-wal|rebuild|network|reports|serving|settings|sort-order|starting|stuck|twin|without-etcd)',
+      'native|native-(crashes|hazards|logins|lost-slot|lost-wal|rebuild|network|reports|serving|settings|sort-order|starting|stuck|timelines|twin|without-etcd)',
       'regression-suite|torture|standby-lost|hanging-disk|slow-disks|far-apart|idle-and-busy|watchdog|dependencies',
       'idle-counts|diverged-standby|failover-slots|full-disk-names|names-lock|replication-manager|synchronous-names',
     ],

@@ -228,7 +228,7 @@ describe('a planned switchover of a native cluster', () => {
     assert.equal(await lostOn(target), 0);
   });
 
-  it('stays on the old primary if the last commits of a direct client cannot reach the target', async (t) => {
+  it('is cancelled if the last commits of a direct client cannot reach the target', async (t) => {
     const run = await switchover(t, 2_000);
     const { timeline } = (await cluster.record()) ?? assert.fail();
     await run.prepare(target);
@@ -244,9 +244,14 @@ describe('a planned switchover of a native cluster', () => {
     t.after(() => sendSignal(Number(sender), 'SIGCONT'));
     await delay(100);
     thaw();
-    await eventually(async () => ((await cluster.record())?.timeline ?? 0) > timeline, { limit: 60_000 });
-    assert.equal(await cluster.primary(), old, cluster.story());
-    assert.equal(await lostOn(old), 0);
+    await old.logs(/so it has cancelled the switchover/);
+    // The walsender then gets its SIGTERM before it can send anything.
+    await delay(500);
+    sendSignal(Number(sender), 'SIGCONT');
+    await eventually(async () => ((await cluster.record())?.timeline ?? 0) > timeline, {
+      limit: 60_000,
+    }).catch(() => assert.fail(cluster.story()));
+    assert.equal(await lostOn(await cluster.primary()), 0, cluster.story());
   });
 
   it('says if the shutdown was cut short in its checkpoint, and how much that had written', async (t) => {

@@ -27,7 +27,7 @@ const FAST_STALL: Milliseconds = 60_000;
 
 const POLL_INTERVAL: Milliseconds = 1;
 
-const SIGNAL_INTERVAL: Milliseconds = 20;
+export const SIGNAL_INTERVAL: Milliseconds = 20;
 
 export type StopOptions = Pick<ServerOptions, 'dataDirectory' | 'binDir' | 'local'>;
 

@@ -4,6 +4,7 @@ import type { CutShutdown } from '../../../domain/cluster/preparation.js';
 import { slotOf } from '../../../domain/replication/entitlement.js';
 import type { OldPrimary, Successor, Upstream } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
+import { childrenOf } from '../../../util/effort.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, runWithDeadline, sleep } from '../../../util/time/deadline.js';
 import { textOf } from '../client/connection.js';
@@ -13,9 +14,10 @@ import { IS_COPIED } from '../client/slot-conditions.js';
 import type { ServerOptions } from '../options.js';
 import { askMember } from '../wal/primary-wal.js';
 import { endClients } from '../process/end-clients.js';
+import { listProcesses } from '../process/process-table.js';
 import { findProcess, isAlive, sendSignal, type DataProcess } from '../process/processes.js';
 import { quoteText } from '../settings/settings.js';
-import { stop, stopWithin, type Senders } from '../process/stop.js';
+import { SIGNAL_INTERVAL, stop, stopWithin, type Senders } from '../process/stop.js';
 import { ShutdownWatch } from './shutdown-watch.js';
 
 /** Writes WAL, but changes no table. A commit without WAL would neither be flushed nor wait for a standby. */
@@ -110,14 +112,14 @@ export class LocalOldPrimary implements OldPrimary {
     for (const archiver of this.#archivers.filter(isAlive)) yieldProcessor(archiver);
     const watch = new ShutdownWatch(this.#checkpointer, limit);
     this.#checkpointer = this.lastCut = undefined;
-    let failure: { readonly cause: unknown } | undefined;
+    let failure: { readonly cause: unknown; readonly postmaster: number } | undefined;
     const begin =
       successor &&
       (async (postmaster: number): Promise<void> => {
         const send = (on: AbortSignal): Promise<void> =>
           this.#sendLastCommits(successor.name, postmaster, limit, on);
         await runWithDeadline('the last commit', limit, signal, send).catch((cause: unknown) => {
-          failure = { cause };
+          failure = { cause, postmaster };
           sendSignal(postmaster, 'SIGINT');
         });
         this.#connection.close();
@@ -125,9 +127,11 @@ export class LocalOldPrimary implements OldPrimary {
     const onLate = async (): Promise<void> => {
       watch.noteCut();
       if (failure === undefined || successor?.giveUp === undefined) return;
-      await successor.giveUp(failure.cause);
-      // Only the shutdown checkpoint can still flush these commits.
-      await stop(this.#options, 'fast', signal);
+      const { cause, postmaster } = failure;
+      await successor.giveUp(cause);
+      // Only the shutdown checkpoint can still flush these commits, and it waits for each walsender.
+      const ending = setInterval(() => terminateSenders(postmaster), SIGNAL_INTERVAL);
+      await stop(this.#options, 'fast', signal).finally(() => clearInterval(ending));
     };
     const hooks = { begin, onLate, giveWay: successor?.giveWay };
     const isClean = await stopWithin(this.#options, limit, senders, signal, hooks).finally(() => watch.end());
@@ -166,6 +170,11 @@ export class LocalOldPrimary implements OldPrimary {
       throw error;
     }
   }
+}
+
+function terminateSenders(postmaster: number): void {
+  for (const { pid, kind } of listProcesses(childrenOf(postmaster)))
+    if (kind === 'walsender') sendSignal(pid, 'SIGTERM');
 }
 
 /** The archiver compresses the last segment during the shutdown. Clients do not wait for that, but for the rest. */

@@ -3,10 +3,10 @@ import { kernelFile, kernelNames } from './kernel-files.js';
 /** Measures a flush from outside, for a process that sleeps until all of it is written. */
 
 /**
- * The kernel functions in which a process waits for a flush, or for a commit of the file system. The process then has a
+ * The kernel functions in which a process waits for a flush, a page, or a commit of the file system. It then has a
  * file open there. In another wait, such as that of an open(), its open files say nothing about the disk that it waits for.
  */
-const FLUSH_WAIT = /sync|wb_wait|writeback|ordered|commit/;
+const FLUSH_WAIT = /sync|wb_wait|writeback|ordered|commit|folio_wait_bit|wait_on_page_bit/;
 
 const IN_MEMORY = /^(dev)?tmpfs$/;
 

@@ -82,6 +82,10 @@ it('a flush advances while the device of its file system writes', async () => {
     assert.equal(await moves({ open: [mount, 'memory'], busy: [device] }), 4, mount);
 });
 
+it('so does the wait for one page behind a long queue', async () => {
+  assert.equal(await moves({ open: ['wal'], busy: ['sdb'], waitsIn: 'folio_wait_bit_common' }), 4);
+});
+
 it('a flush on a disk that hangs stands still, whatever the other disks do', async () => {
   assert.equal(await moves({ open: ['lvm'], busy: ['sda1', 'sdb'], dirty: DRAINS }), 0);
   assert.equal(await moves({ open: ['lvm', 'wal'], busy: ['sdb'] }), 0);

@@ -4,6 +4,7 @@ import { describe, it } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
+import { awaitedRivals, type Rival } from '../../src/member/decide/rivals.js';
 import { WalContest } from '../../src/member/observe/wal/contest.js';
 import { memberReport } from '../fakes/checkup.js';
 import { FakeOwnWal } from '../fakes/own-wal.js';
@@ -167,4 +168,18 @@ it('a replay that stands still gets its 30 s from the end of the reading of its 
   blockFor(20_000);
   await setImmediate();
   assert.equal(member.patience(), 30);
+});
+
+describe('a restarted primary skips a donor that is still reading, only if an entitled member has shown its WAL', () => {
+  const reading: Rival = { name: 'pg03', kind: 'donor', walEnd: undefined, quiet: 0 };
+  for (const [kind, walEnd, waits] of [
+    ['candidate', 0x100n, false],
+    ['candidate', undefined, true],
+    ['donor', 0x100n, true],
+  ] as const)
+    it(`beside a ${kind} with ${walEnd ?? 'unknown'} bytes, it ${waits ? 'waits' : 'goes on'}`, () => {
+      const own = { walEnd: 0x200n, isReady: true, wasPrimary: true, quiet: 0 };
+      const other = { name: 'pg02', kind, walEnd, quiet: HOUR };
+      assert.equal(awaitedRivals(own, [other, reading]).includes(reading), waits);
+    });
 });

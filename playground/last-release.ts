@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { repository } from './paths.js';
 
 /** The commit from which the tests of an update start. */
-export const lastRelease = '6dff7cde18cc715e23f6da6685fef9c9c1ee45fd';
+export const lastRelease = '40fa8987611f417c99390fa38cebadfc7be4cf08';
 
 /**
  * The runner builds that commit here for a test file that exports `needsLastRelease`. The contract tests see the

@@ -94,7 +94,9 @@ describe('what a switchover names beforehand', () => {
       ...rest,
       checkup: checkup && { ...checkup, runsPostgres: false },
     }));
-    assert.ok(switchoverFindings(withStockAgent, options, 'own').every(({ kind }) => kind !== 'physical-slots'));
+    assert.ok(
+      switchoverFindings(withStockAgent, options, 'own').every(({ kind }) => kind !== 'physical-slots'),
+    );
     await run(pg01, `SELECT pg_drop_replication_slot('ha_slot_pg02')`);
   });
 

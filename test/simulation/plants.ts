@@ -47,7 +47,7 @@ export const plants: ReadonlyMap<string, Plant> = new Map([
   plant(
     'timeline-reused',
     'failed-promotion',
-    edit('member/act/promotion', 'record.highest + 1', 'record.timeline + 1'),
+    edit('domain/replication/known-past', 'record.highest + 1', 'record.timeline + 1'),
   ),
   // A switchover moves the primary although a proxy has resumed its clients.
   plant(

@@ -15,6 +15,7 @@ import { observingParts, type Observing } from '../../src/member/parts/observing
 import { monotonic } from '../../src/util/time/clock.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { FakeLog } from '../fakes/log.js';
+import { FakeOwnWal } from '../fakes/own-wal.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime({ limit: 10_000_000 });
@@ -98,7 +99,10 @@ describe('members with bad disks', () => {
         return world.isClaimed;
       },
     };
-    const [news, options] = [new News(), { diskProbe, hang: HANG, local: () => ({ flush }) }];
+    const [news, options] = [
+      new News(),
+      { diskProbe, wal: new FakeOwnWal(), hang: HANG, local: () => ({ flush }) },
+    ];
     const common = { member, shared, news, options, isNative: true, log: new FakeLog() } as unknown as Common;
     const parts = observingParts(common, {} as Acting);
     const isPrimary = (): boolean => member === world.primary;

@@ -29,7 +29,7 @@ const narrow: readonly (readonly [RegExp, 'string' | 'number', (draw: Draw) => u
     'string',
     (draw) => (draw.int(1, 9) * 1_111).toString(),
   ],
-  [/importRecord\.id$/, 'string', (draw) => String(draw.int(10_000_000, 99_999_999))],
+  [/(importRecord|adoptions)\.id$/, 'string', (draw) => String(draw.int(10_000_000, 99_999_999))],
   [/recoveryNotice\.etcd$/, 'string', (draw) => `https://pg0${draw.int(1, 9)}:2379`],
   [/backup\.every$/, 'number', (draw) => draw.int(1_000, 9_999)],
 ];

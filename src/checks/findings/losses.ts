@@ -61,7 +61,7 @@ function lostPhysicalSlots(facts: Facts, target: string): readonly Finding[] {
       .flatMap((node) => (node.name === member ? (checkupOf(node)?.server?.slots ?? []) : []))
       .filter(({ logical }) => !logical);
   const kept = new Set(physicalOn(target).map(({ name }) => name));
-  // Pacemaker's stock agent makes the slots of the members itself, and puts a prefix before their names.
+  // Another cluster manager's agent makes the slots of the members itself, and may put a prefix before their names.
   const namesOf = (slot: string): readonly string[] =>
     checkupOf(primary)?.runsPostgres === true
       ? [slot]

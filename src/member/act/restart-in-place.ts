@@ -63,13 +63,16 @@ export class RestartInPlace {
   async resume(signal: AbortSignal): Promise<void> {
     const { postgres } = this.#options;
     const found = await postgres.cleanShutdown(signal);
-    if (found === undefined || found.position !== this.#shutdown?.position) return this.forget();
+    if (found === undefined || found.position !== this.#shutdown?.position) {
+      this.forget();
+      return;
+    }
     const polling = { what: 'writing the record', ...WRITE };
     if (!(await until(() => this.#fence(found.position, signal), polling, signal))) {
       const text = `PostgreSQL of ${this.#options.member} was not started again, because etcd accepts no write`;
       throw new PgcmError('unavailable', `${text}. See: pgcm status`);
     }
-    if (this.#shutdown !== undefined) await postgres.start(signal);
+    if (this.isPossible) await postgres.start(signal);
   }
 
   /**

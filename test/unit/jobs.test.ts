@@ -32,6 +32,7 @@ import type { System } from '../../src/setup/system.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { memoryEtcd } from '../fakes/memory-etcd.js';
 import { leftovers, never as signal, nothing, run } from '../fakes/switchover-run.js';
+import { check } from '../../src/operations/switchover/steps/check.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { EtcdKeys } from '../simulation/fakes/etcd-keys.js';
 import { begins, caChange, masterKey, moveIn, takerPairs } from '../support/job-takers.js';
@@ -235,6 +236,17 @@ describe('a switchover', () => {
         status,
       );
     });
+
+  it('that pauses for a restart in place is refused by a lasting problem, and does not wait for that restart', async () => {
+    const cluster = new FakeCluster();
+    cluster.inspections.set('pg01', (found) => ({ ...found, postgres: undefined }));
+    const known = { ...idle, operations: [operationOf('restart', { phase: 'pause' })] };
+    const context = {
+      ...cluster.context({ isOutage: true }),
+      coordination: { read: () => Promise.resolve(known) },
+    };
+    await assert.rejects(check.run(context, signal), { code: 'refused' });
+  });
 
   it('of a host that reboots does not wait for that reboot', async () => {
     assert.equal((await beside(new FakeCluster(), () => busy, true)).status, 0);

@@ -105,7 +105,9 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'operations',
-    ['native-advice|native-operations(-faults)?|native-move-losses|native-bad-page|native-size|slow-queries'],
+    [
+      'native-advice|native-operations(-faults)?|native-move-losses|native-restart-in-place|native-bad-page|native-size|slow-queries',
+    ],
     src('cli/operations/ domain/operations/ adapters/etcd/stores/operations/ member/act/orders'),
     below('src/operations', 'plan phases runner standstill restart-'),
     below('src/operations/kinds', 'configure maintain rebuild reload restart switchover'),

@@ -59,7 +59,7 @@ async function examineAfterRestarts(
       examineUntilSettled(context, on),
     );
     const known = (context.facts && valueOf(context.facts.coordination)) ?? {};
-    const job = jobInWay(switchoverJob(holder.id, known, false), jobsIn(known));
+    const job = jobInWay(switchoverJob(holder.id, known, options.isOutage === true), jobsIn(known));
     if (options.force || refusals.length === 0) return refusals;
     // After the end of a job, what it has left gets the usual patience once more.
     if (job === undefined ? awaited === undefined : !isAdvancingRestart(job, known)) return refusals;

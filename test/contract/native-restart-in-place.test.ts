@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
+import { cpSync, existsSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { eventually } from '../support/eventually.js';
 import { closeClients } from './etcd-support.js';
 import type { NativeMember } from './native-member.js';
 import { operatedCluster, type OperatedCluster } from './native-operated.js';
@@ -56,16 +55,17 @@ describe('a restart of a cluster whose primary has what no standby has', () => {
   });
 
   it('keeps them if only the primary does not start with a new setting', async () => {
-    const postmasters = () => operated.cluster.members.map(({ postmaster }) => postmaster).join();
+    // PostgreSQL reads these slots only at its start, so no check sees that they exceed the new limit.
+    const [slots, aside] = [join(primary.data, 'pg_replslot'), join(primary.folder, 'slots')];
+    await primary.ask(
+      `SELECT count(pg_create_physical_replication_slot('p' || n)) FROM generate_series(1, 4) n`,
+    );
+    cpSync(slots, aside, { recursive: true });
+    await primary.ask(`SELECT count(pg_drop_replication_slot('p' || n)) FROM generate_series(1, 4) n`);
+    for (const name of ['p1', 'p2', 'p3', 'p4']) renameSync(join(aside, name), join(slots, name));
     await keepsEverything(async () => {
-      const before = postmasters();
-      const changing = pgcm(4, 'config', 'set', 'max_replication_slots=6', '--restart');
-      // Once the change has passed its checks, the primary gets more slots than it allows.
-      await eventually(() => postmasters() !== before, { limit: 120_000 });
-      await primary.ask(
-        `SELECT count(pg_create_physical_replication_slot('p' || n)) FROM generate_series(1, 4) n`,
-      );
-      assert.match(await changing, /does not start.*restored the last working settings/s);
+      const said = await pgcm(4, 'config', 'set', 'max_replication_slots=6', '--restart');
+      assert.match(said, /does not start.*restored the last working settings/s);
     });
   });
 });

@@ -117,7 +117,7 @@ describe('what a switchover names beforehand', () => {
     assert.match(await said('unlogged-tables'), /, and 3 more/);
     await run(pg01, `ALTER ROLE ALL SET pgcm.accept_loss = 'public.cache_*, public.order., orders'`);
     assert.match(await said('unlogged-tables'), /tables: postgres.public.orders \(/);
-    await run(pg01, `ALTER DATABASE postgres SET pgcm.accept_loss = '*.cache_*,public.orders'`);
+    await run(pg01, `ALTER DATABASE postgres SET pgcm.accept_loss = '*.cache_*,postgres.public.orders'`);
     assert.equal(await said('unlogged-tables'), '');
     await run(
       pg01,

@@ -12,7 +12,7 @@ const lossesOf = ({ operation }: WorldOf<'restart'>): string =>
   (operation.losses ?? []).map(({ text }) => text).join('; ');
 
 export const describeInPlace = (world: WorldOf<'restart'>): string =>
-  `${world.primary} in place, because ${lossesOf(world)}. Pooled clients wait meanwhile, and the others must reconnect once`;
+  `${world.primary} in place, because ${lossesOf(world)}. Pooled clients wait for some seconds, and the others must reconnect once`;
 
 /** Members of an earlier release do not answer in these phases. So they stop the restart before any client waits. */
 export function beginInPlace(world: WorldOf<'restart'>): Next {

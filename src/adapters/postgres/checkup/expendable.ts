@@ -22,9 +22,14 @@ export async function guardedDatabases(session: Session): Promise<readonly Guard
   const rows = await session.query(`SET search_path = pg_catalog; ${DATABASES}`);
   return rows.map(({ datname, accepted }) => {
     const patterns = typeof accepted === 'string' ? accepted.split(',').map((one) => one.trim()) : [];
-    const matchers = patterns.map(matcherOf);
+    const name = textOf(datname);
+    // A finding prints DATABASE.SCHEMA.NAME, so that form counts too.
+    const unprefixed = patterns.flatMap((one) =>
+      one.startsWith(`${name}.`) ? one.slice(name.length + 1) : [],
+    );
+    const matchers = [...patterns, ...unprefixed.filter((one) => one.includes('.'))].map(matcherOf);
     return {
-      name: textOf(datname),
+      name,
       isExpendable: (relation) => matchers.some((one) => one.test(relation)),
       isAllExpendable: patterns.some((one) => one === '*' || one === '*.*'),
     };

@@ -63,6 +63,22 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
     });
   }
 
+  it('takes no rewound data for diverged because the primary has yet to flush WAL', async () => {
+    await old.end();
+    await next.ask('CHECKPOINT');
+    const writer = Number(
+      await next.ask(`SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'`),
+    );
+    process.kill(writer, 'SIGSTOP');
+    try {
+      await next.ask(`SELECT pg_logical_emit_message(false, 'test', 'unflushed')`);
+      await rewind(old.options, next.upstream, never, mayReplace);
+      assert.equal((await compare(old.options, next.upstream, never)).kind, 'unknown');
+    } finally {
+      process.kill(writer, 'SIGCONT');
+    }
+  });
+
   it("keeps the member's own logs, and none of the files that the primary has ready for future WAL", async () => {
     const wal = ({ options }: Member): string => join(options.dataDirectory, 'pg_wal');
     for (const { options } of [old, next]) {

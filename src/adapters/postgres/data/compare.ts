@@ -155,7 +155,13 @@ export function checkSameCluster(
 }
 
 /** Checks that the local timeline and position are in the primary's history. If they are not, returns the reason. */
-function whyNotInHistory({ timeline, position }: DataEnd, wal: PrimaryWal, name: string): string | undefined {
+function whyNotInHistory(
+  { timeline, position, isIncomplete }: DataEnd,
+  wal: PrimaryWal,
+  name: string,
+): string | undefined {
+  // pg_rewind notes its source's insert LSN, which a quiet primary may flush only many seconds later.
+  if (isIncomplete === true && timeline === wal.timeline) return undefined;
   const lineage = lineageOf(wal.history, wal.timeline, wal.flushed);
   if (includesEnd(lineage, timeline, position)) return undefined;
   const at = `the data is on timeline ${timeline} at ${formatPosition(position)}`;

@@ -57,8 +57,12 @@ export function untilMoved(world: World<MovingOperation>, wanted = ''): Next | u
 /** The operation after a run of `pgcm failover`. */
 export function withResult(run: SwitchoverRun, result: SwitchoverResult): MovingOperation {
   const { ending, failure, losses, findings = [] } = result;
-  const { steps, isDryRun } = run.operation;
-  const told = [...steps, ...notesOf(findings)];
+  const { kind, steps, isDryRun } = run.operation;
+  // That finding advises the very restart that is running.
+  const told = [
+    ...steps,
+    ...notesOf(findings.filter((one) => kind !== 'restart' || one.kind !== 'pending-restart')),
+  ];
   switch (run.kind) {
     case 'switchover': {
       // A refusal is its own message, and may be repeated.

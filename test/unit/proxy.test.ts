@@ -8,6 +8,7 @@ import type { PublishedMember, PublishedTopology } from '../../src/domain/cluste
 import { RouteApplier } from '../../src/proxy/routing/route-applier.js';
 import { findMismatch } from '../../src/proxy/routing/bouncer-reloader.js';
 import { Latest } from '../../src/util/tasks/latest.js';
+import { WaitingClients } from '../../src/util/tasks/waiting-clients.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeConfig } from '../fakes/bouncer-config.js';
 import { FakeLog } from '../fakes/log.js';
@@ -34,6 +35,7 @@ describe('the proxy', () => {
   let newest: Latest<PublishedTopology | undefined>;
   let bouncers: FakeBouncer[];
   let log: FakeLog;
+  let waitingClients: WaitingClients;
   let proxy: RouteApplier;
   let stop: AbortController;
   let running: Promise<void>;
@@ -54,6 +56,7 @@ describe('the proxy', () => {
       retryInterval,
       lookInterval,
       afterReload,
+      waitingClients,
     });
     running = proxy.run(stop.signal);
   };
@@ -66,6 +69,7 @@ describe('the proxy', () => {
     views = new FakeViews();
     newest = new Latest<PublishedTopology | undefined>(undefined);
     log = new FakeLog();
+    waitingClients = new WaitingClients();
     bouncers = ['a', 'b'].map((name) => {
       const bouncer = new FakeBouncer([], name);
       bouncer.file = config.read;
@@ -133,6 +137,34 @@ describe('the proxy', () => {
     routes.put(SECOND);
     await applied(SECOND);
     assert.equal(config.replicas, 'pg02 pg03');
+  });
+
+  it('spends no RELOAD on the list of standbys while clients wait for a new route', async () => {
+    routes.put(FIRST);
+    start();
+    await applied(FIRST);
+    waitingClients.see('a switchover');
+    views.topology = topologyOf('pg01');
+    await stays(() => config.writes.length === 1, 500);
+    routes.put(SECOND);
+    await eventually(() => config.writes.length === 2);
+    assert.ok(waitingClients.comeFirst, 'the route has given way too');
+    await applied(SECOND);
+    assert.deepEqual(
+      bouncers.map((bouncer) => bouncer.count('RELOAD')),
+      [2, 2],
+    );
+  });
+
+  it('applies the list of standbys after a pause that has moved nothing', async () => {
+    routes.put(FIRST);
+    start();
+    await applied(FIRST);
+    waitingClients.see('a switchover');
+    views.topology = topologyOf('pg01');
+    await stays(() => config.writes.length === 1, 500);
+    waitingClients.see(undefined);
+    await eventually(() => config.replicas === 'pg02 pg03');
   });
 
   it('retries a failed RELOAD after the proxy restarts', async () => {

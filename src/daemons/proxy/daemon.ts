@@ -195,6 +195,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     lookInterval: parts.lookInterval,
     onIteration: parts.onIteration,
     afterReload,
+    waitingClients,
   });
   const { verified } = proxy;
   const primary = (): Address | undefined => verified.value?.route.address;

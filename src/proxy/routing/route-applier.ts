@@ -14,6 +14,7 @@ import { Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { backoffDelay, type Backoff } from '../../util/time/retry.js';
 import { runServices, type Service } from '../../util/tasks/service-group.js';
+import type { WaitingClients } from '../../util/tasks/waiting-clients.js';
 import { Tally } from '../../util/tally.js';
 import { BouncerReloader, type AfterReload, type WrittenRoute } from './bouncer-reloader.js';
 import { PublishedRoute } from './published-route.js';
@@ -65,6 +66,7 @@ export interface RouteApplierOptions {
   /** The minimum time between two changes of the config file when only standbys have changed; by default 3 s. */
   readonly standbyInterval?: Milliseconds;
   readonly afterReload?: AfterReload;
+  readonly waitingClients?: WaitingClients;
   /** Called in each iteration of the loop that applies routes, even if the previous attempt failed. */
   readonly onIteration?: (() => void) | undefined;
 }
@@ -197,6 +199,7 @@ export class RouteApplier implements Service {
       this.#ledAt = started;
       return true;
     }
+    if (signal.aborted) return false;
     this.states.set({ kind: 'applying', route, attempt: number });
     const attempt: Attempt = { signal, retryIn: backoffDelay(number, this.#backoff), problems: [] };
     const writing = monotonic();
@@ -231,9 +234,13 @@ export class RouteApplier implements Service {
     { route, written }: RouteState & { kind: 'applied' },
     signal: AbortSignal,
   ): Promise<boolean> {
-    const { config, views, standbyInterval = STANDBY_INTERVAL } = this.#options;
+    const { config, views, waitingClients, standbyInterval = STANDBY_INTERVAL } = this.#options;
     const mayChange = monotonic() - this.#writtenAt >= standbyInterval;
-    if (mayChange && !config.isCurrent(views.of(route.address))) return false;
+    if (mayChange && !config.isCurrent(views.of(route.address))) {
+      // The route that the clients wait for aborts this, and its RELOAD brings the standbys too.
+      await waitingClients?.giveWay(signal);
+      return false;
+    }
     const checks = this.#reloaders.map((reloader) => reloader.check(written, signal).catch(describeError));
     const allLead = (await Promise.all(checks)).every((mismatch) => mismatch === undefined);
     this.#leadsElsewhere = !allLead;

@@ -2,6 +2,7 @@ import { lstat, readdir, readlink, realpath, stat } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { basename, dirname, join, relative, resolve } from 'node:path';
 import { describeError, PgcmError } from '../../domain/errors.js';
+import { holdingFile } from '../../util/files/guarded-paths.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { formatSize } from '../../util/text/sizes.js';
 import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
@@ -40,6 +41,27 @@ export const isWithin = (folder: string, path: string): boolean =>
 
 /** Follows symbolic links. */
 export const exists = (path: string): Promise<boolean> => stat(path).then(Boolean, () => false);
+
+/**
+ * The user postgres can create links here, and could read the copy on the new host. It can also replace a link at any
+ * time, so the check and the read use the same descriptor.
+ */
+export async function readUnlessSecret(
+  path: string,
+  secrets: readonly string[],
+  signal: AbortSignal,
+): Promise<Buffer> {
+  return holdingFile(path, async (held) => {
+    const real = await readlink(held);
+    if (secrets.some((secret) => isWithin(secret, real)))
+      throw new Error(`${path} leads to ${real}, which is a secret of pgcm`);
+    // By this path, a FIFO would pass for a pipe from the shell, and block.
+    if (!(await stat(held)).isFile()) throw new Error(`${path}: cannot be read: this is not a regular file`);
+    return readUserBytes(held, { limit: LARGE_FILE, signal }).catch((error: unknown) => {
+      throw new Error(describeError(error).replace(held, path));
+    });
+  });
+}
 
 class Reader {
   readonly #configFile: string;
@@ -136,11 +158,7 @@ class Reader {
   }
 
   async #content(path: string): Promise<Buffer> {
-    // The user postgres can create links here, and could read the copy on the new host.
-    const real = await realpath(path);
-    if ([dirname(places.caKey), places.tokens].some((secret) => isWithin(secret, real)))
-      throw new Error(`${path} leads to ${real}, which is a secret of pgcm`);
-    const bytes = await readUserBytes(path, { limit: LARGE_FILE, signal: this.#signal });
+    const bytes = await readUnlessSecret(path, [dirname(places.caKey), places.tokens], this.#signal);
     this.#bytes += bytes.length;
     if (this.#bytes > MOST_BYTES)
       throw new Error(`the files in ${this.#folder} exceed the limit of ${formatSize(MOST_BYTES)}`);

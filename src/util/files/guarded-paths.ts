@@ -54,6 +54,12 @@ export async function openGuarded(path: string, onBehalfOf: readonly Chooser[] =
   });
 }
 
+/** For any user. `work` gets a path that keeps leading to the file that `path` leads to now. */
+export async function holdingFile<T>(path: string, work: (held: string) => Promise<T>): Promise<T> {
+  const handle = await open(path, O_PATH);
+  return work(heldPath(handle)).finally(() => handle.close());
+}
+
 /** The owner of a file's folder, who decides what the file says. */
 export async function folderOwner(file: string): Promise<readonly Chooser[]> {
   const found = isGuarded() ? await ifExists(stat(dirname(file))) : undefined;

@@ -199,7 +199,7 @@ export class RouteApplier implements Service {
       this.#ledAt = started;
       return true;
     }
-    if (signal.aborted) return false;
+    if (this.#published.latest.value !== route) return false;
     this.states.set({ kind: 'applying', route, attempt: number });
     const attempt: Attempt = { signal, retryIn: backoffDelay(number, this.#backoff), problems: [] };
     const writing = monotonic();

@@ -21,6 +21,7 @@ import { Certificates, type Pem } from '../util/crypto/certificates.js';
 import { readPemFile } from '../util/crypto/pem.js';
 import { runServices, type Service } from '../util/tasks/service-group.js';
 import { EtcdBackupStore } from '../adapters/etcd/stores/operations/backup-store.js';
+import { sealTextsWith } from '../adapters/etcd/stores/stored-texts.js';
 import { repositoryKeys } from '../setup/certificates/repository-keys.js';
 import { followingRecoveries, installedNotices } from '../operations/recovery/installed.js';
 import type { Notices } from '../operations/recovery/notices.js';
@@ -65,6 +66,8 @@ export async function openEtcd(
   tls?: Pem,
   known?: Notices,
 ): Promise<Etcd> {
+  // The proxy's user may not read these keys, and needs none.
+  sealTextsWith(await repositoryKeys().catch(() => []));
   const given = etcdOptions(config, tls ?? (await certificates('etcd', config, log)));
   if (!isOwnEtcd(config)) return createEtcd(given, log);
   return followingRecoveries(

@@ -6,9 +6,18 @@ import type { Etcd } from '../../src/adapters/etcd/client/client.js';
 import { EtcdBackupStore } from '../../src/adapters/etcd/stores/operations/backup-store.js';
 import { EtcdCoordinationStore } from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
 import { EtcdHostReports } from '../../src/adapters/etcd/stores/hosts/host-reports.js';
-import { keys } from '../../src/adapters/etcd/stores/keys.js';
+import { journalKeys, keys, operationKeys } from '../../src/adapters/etcd/stores/keys.js';
 import { EtcdTurnStore } from '../../src/adapters/etcd/stores/hosts/turn-store.js';
+import { EtcdJournal } from '../../src/adapters/etcd/stores/operations/journal.js';
+import { clusterSpec } from '../../src/adapters/etcd/stores/operations/operation-records.js';
+import {
+  openedSpec,
+  sealedProposal,
+  sealStoredSpecs,
+} from '../../src/adapters/etcd/stores/operations/spec-seal.js';
+import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { keyId } from '../../src/util/crypto/seal.js';
+import { textKey } from '../../src/util/crypto/sealed-text.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import { begins, masterKey, takerPairs } from '../support/job-takers.js';
@@ -139,5 +148,66 @@ describe("the repository's keys", () => {
     await reports('b', older);
     for (const host of [store(newer, older), store(older)]) await host.sealRepositories(forever);
     assert.deepEqual(await store(newer).repository('r1', forever), repository);
+  });
+
+  describe('for the values of pgcm config', () => {
+    const plain = { ...EMPTY_SPEC, revision: 2, settings: { 'shop.dsn': 'very-secret' } };
+    const proposal = { ...plain, hba: ['host all all all ldap ldapbindpasswd=new-secret'] };
+    const upgraded = (name: string, ...own: Buffer[]) => reports(name, ...own, ...own.map(textKey));
+    const spec = async () =>
+      clusterSpec.parse(Buffer.from(String(await servers.get(operationKeys.spec))), '');
+    const all = async () =>
+      [
+        ...(await etcd.getPrefix(journalKeys.specs, forever)).kvs,
+        ...(await etcd.getPrefix(operationKeys.spec, forever)).kvs,
+      ]
+        .map(({ value }) => value)
+        .join();
+
+    it('are not used while a member could not decrypt, and a new secret is refused meanwhile', async () => {
+      await store().putFirstSpec(plain, forever);
+      for (const one of [
+        { ...plain, revision: 1 },
+        { ...EMPTY_SPEC, revision: 2 },
+      ])
+        await new EtcdJournal(etcd).addVersion(
+          { at: new Date().toISOString(), by: '', summary: '', spec: one },
+          forever,
+        );
+      await upgraded('a', older);
+      await reports('b', older);
+      await sealStoredSpecs(etcd, [older], forever);
+      assert.deepEqual(await spec(), plain);
+      await assert.rejects(
+        sealedProposal(etcd, { proposal, stored: plain }, [older], forever),
+        /but b has not reported/,
+      );
+      const harmless = { ...plain, settings: { ...plain.settings, work_mem: '8MB' } };
+      assert.deepEqual(
+        await sealedProposal(etcd, { proposal: harmless, stored: plain }, [older], forever),
+        harmless,
+      );
+    });
+
+    it('encrypt what an earlier release has stored, and keep the order of the history', async () => {
+      await upgraded('b', older);
+      await sealStoredSpecs(etcd, [older], forever);
+      assert.doesNotMatch(await all(), /secret/);
+      assert.deepEqual(openedSpec(await spec(), [older]), plain);
+      const versions = await new EtcdJournal(etcd).versions(forever);
+      assert.deepEqual(
+        versions.map((one) => one.spec.revision),
+        [2, 1],
+      );
+      const sealed = await sealedProposal(etcd, { proposal, stored: await spec() }, [older], forever);
+      assert.doesNotMatch(JSON.stringify(sealed), /secret/);
+      assert.deepEqual(openedSpec(sealed, [older]), proposal);
+    });
+
+    it('change with the CA, so that a host that joins later can decrypt', async () => {
+      for (const name of ['a', 'b']) await upgraded(name, newer, older);
+      for (const own of [[newer, older], [older]]) await sealStoredSpecs(etcd, own, forever);
+      assert.deepEqual(openedSpec(await spec(), [newer]), plain);
+    });
   });
 });

@@ -30,6 +30,8 @@ export interface ServerOptions {
   readonly standbyPassword?: string | undefined;
   /** Extra parameters for connections between members, as a libpq connection string. */
   readonly standbyConninfo: string;
+  /** This host's keys for the encrypted values of the spec. */
+  readonly keys?: () => Promise<readonly Buffer[]>;
 }
 
 export const DEFAULT_LOG_FILE = '/var/log/postgresql/postgresql.log';

@@ -4,6 +4,8 @@ import { describeChanges, hasRemovals } from '../../domain/operations/spec-chang
 import { EMPTY_SPEC, memberIn, withMember, type Spec } from '../../domain/operations/spec.js';
 import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
 import { clusterSpec, specVersion } from '../../adapters/etcd/stores/operations/operation-records.js';
+import { openedSpec } from '../../adapters/etcd/stores/operations/spec-seal.js';
+import { repositoryKeys } from '../../setup/certificates/repository-keys.js';
 import type { Command, CommandContext } from '../context.js';
 import { withEdited } from './editor.js';
 import { propose } from './propose.js';
@@ -51,9 +53,10 @@ export const run: Command<'config'> = async (context) => {
   if (member !== '' && action !== set && action !== unset) {
     throw new PgcmError('usage', '--member belongs to pgcm config set and pgcm config unset');
   }
-  return withCluster(context, 'settings', (opened) => {
+  return withCluster(context, 'settings', async (opened) => {
     if (member !== '') requireMembers(opened.known, [member]);
-    return action({ ...opened, context, words, spec: opened.known.spec ?? EMPTY_SPEC });
+    const spec = openedSpec(opened.known.spec ?? EMPTY_SPEC, await repositoryKeys());
+    return action({ ...opened, context, words, spec });
   });
 };
 
@@ -173,7 +176,9 @@ function sizeOf({ known }: Given, member: string): HostSize {
 /** The newest comes first. A version above the spec's revision was never stored. */
 async function versionsOf({ etcd, context, spec }: Given): Promise<readonly SpecVersion[]> {
   const all = await new EtcdJournal(etcd).versions(context.signal);
+  const keys = await repositoryKeys();
   return all
+    .map((one) => ({ ...one, spec: openedSpec(one.spec, keys) }))
     .filter((one) => one.spec.revision <= spec.revision)
     .sort((a, b) => b.spec.revision - a.spec.revision);
 }

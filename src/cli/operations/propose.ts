@@ -4,6 +4,8 @@ import { mistakesIn } from '../../domain/operations/spec-rules.js';
 import { newSecrets } from '../../domain/operations/spec-secrets.js';
 import { EMPTY_SPEC, MEMBER_DEFAULTS, type Spec } from '../../domain/operations/spec.js';
 import { clusterSpec, MAX_SPEC_BYTES } from '../../adapters/etcd/stores/operations/operation-records.js';
+import { openedSpec, sealedProposal } from '../../adapters/etcd/stores/operations/spec-seal.js';
+import { repositoryKeys } from '../../setup/certificates/repository-keys.js';
 import { isDeepStrictEqual } from 'node:util';
 import { request, requireMembers, type Context, type Opened } from './request.js';
 import { requireYes } from '../confirm.js';
@@ -24,13 +26,15 @@ export async function propose(
   { spec, asks = false, ...wish }: Proposal,
 ): Promise<number> {
   const { known } = opened;
-  const before = known.spec ?? EMPTY_SPEC;
+  const keys = await repositoryKeys();
+  const stored = known.spec ?? EMPTY_SPEC;
+  const before = openedSpec(stored, keys);
   const members = spec.members.filter(
     ({ name, ...own }) => !isDeepStrictEqual(own, MEMBER_DEFAULTS) && name !== '',
   );
   // Only their own commands change the backups and the kept data.
   const { backup, restored, upgraded, revision } = before;
-  const proposal = { ...spec, members, revision, backup, restored, upgraded };
+  const proposal = openedSpec({ ...spec, members, revision, backup, restored, upgraded }, keys);
   // A member that was removed may stay in the spec.
   const isNew = (name: string): boolean => !before.members.some((one) => one.name === name);
   requireMembers(known, members.map(({ name }) => name).filter(isNew));
@@ -39,8 +43,9 @@ export async function propose(
     known.members.map(({ name }) => name),
   );
   if (mistakes.length > 0) throw new UsageError([...new Set(mistakes)]);
+  const sealed = await sealedProposal(opened.etcd, { proposal, stored }, keys, context.signal);
   // The stored spec also holds the last working settings.
-  if (Buffer.byteLength(clusterSpec.serialise({ ...proposal, working: undefined })) > MAX_SPEC_BYTES / 2.5) {
+  if (Buffer.byteLength(clusterSpec.serialise({ ...sealed, working: undefined })) > MAX_SPEC_BYTES / 2.5) {
     throw new UsageError([`the settings and rules must fit into ${MAX_SPEC_BYTES / 2_500} kB`]);
   }
   const changes = describeChanges(before, proposal);
@@ -48,9 +53,9 @@ export async function propose(
   output.write(
     changes.length === 0 ? 'This changes nothing.\n' : changes.map((line) => `  ${line}\n`).join(''),
   );
-  for (const name of newSecrets(before, proposal)) {
+  for (const name of keys.length > 0 ? [] : newSecrets(before, proposal)) {
     context.stderr.write(
-      `Warning: ${name} seems to contain a secret. Application hosts can read all values of pgcm config, also in its ` +
+      `Warning: ${name} seems to contain a secret. In a cluster that was set up by hand, application hosts can read all values of pgcm config, also in its ` +
         'history. Keep secrets in a file on each member instead, and replace any that you have stored here.\n',
     );
   }
@@ -59,6 +64,6 @@ export async function propose(
   return request(context, opened, {
     ...wish,
     kind: 'configure',
-    proposal: changes.length > 0 ? proposal : undefined,
+    proposal: changes.length > 0 ? sealed : undefined,
   });
 }

@@ -10,6 +10,7 @@ import { requireWholeSource } from '../backup/source.js';
 import type { Command } from '../context.js';
 import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { coordinationStore, entitlementStore, openEtcd } from '../../daemons/parts.js';
+import { OpeningConfigurator } from '../../adapters/postgres/settings/sealed-values.js';
 import { PostgresConfigurator } from '../../adapters/postgres/settings/configurator.js';
 import { configurationOf } from '../../domain/operations/spec.js';
 
@@ -36,7 +37,10 @@ export const run: Command<'create'> = async ({ config, flags, log, signal, stdou
         configure: async (on) => {
           const { spec } = await coordinationStore(etcd, config, log).read(on);
           if (spec !== undefined && options.configFile === '')
-            await new PostgresConfigurator(options).apply(configurationOf(spec, options.member), on);
+            await new OpeningConfigurator(new PostgresConfigurator(options), options).apply(
+              configurationOf(spec, options.member),
+              on,
+            );
         },
         say,
       },

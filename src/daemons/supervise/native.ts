@@ -26,6 +26,7 @@ import { LastKnownFile } from '../../adapters/postgres/replication/last-known-fi
 import { PostgresReplication } from '../../adapters/postgres/replication/replication.js';
 import { seenRecord, storeSeenRecord } from '../../adapters/postgres/replication/seen-record.js';
 import { PostgresServer } from '../../adapters/postgres/server.js';
+import { OpeningConfigurator } from '../../adapters/postgres/settings/sealed-values.js';
 import { PostgresConfigurator } from '../../adapters/postgres/settings/configurator.js';
 import { storedSettings } from '../../adapters/postgres/settings/spec-files.js';
 import { askStandby } from '../../adapters/postgres/wal/primary-wal.js';
@@ -151,7 +152,7 @@ export async function nativeOptions(
       switchover: async (job, options) =>
         (await import('../../cli/switchover/switchover-child.js')).runSwitchover(job, options),
       pauser: async () => new (await import('../../cli/switchover/pause-child.js')).ChildPauser(),
-      configurator: new PostgresConfigurator(options),
+      configurator: new OpeningConfigurator(new PostgresConfigurator(options), options),
       memory: { read: () => lastOrder(options), write: (id) => rememberOrder(options, id) },
     },
     backups: { store: backupStore, local: () => (backups ??= loadBackups()) },

@@ -14,6 +14,7 @@ import { MEMBER_NAME } from '../../domain/replication/entitlement.js';
 import { ownAddresses } from '../../setup/host.js';
 import { requireKnownFormat } from '../../util/files/state-format.js';
 import { statePath } from '../../util/files/state-paths.js';
+import { repositoryKeys } from '../../setup/certificates/repository-keys.js';
 import { storedHostId } from '../../util/files/host-id.js';
 
 /** @throws PgcmError `usage` if an option is missing */
@@ -53,6 +54,7 @@ export function serverOptions(
     standbyUser: config['standby-user'],
     standbyPassword: config['standby-password'] || undefined,
     standbyConninfo: config['standby-conninfo'],
+    keys: repositoryKeys,
   };
 }
 

@@ -1,4 +1,6 @@
 import { oneLine } from '../one-line.js';
+import { isSealed } from '../operations/spec-secrets.js';
+import { HIDDEN_TEXT, marked, replaceMarked } from './server-text.js';
 
 /** Statements and rows are the data of users. Application hosts can read etcd, so no stored text may have them. */
 
@@ -44,7 +46,7 @@ const OF_POSTGRES = restAfter(
   /SQL (?:statement|expression) (?=")/,
 );
 
-/** After these, they quote a value. */
+/** After these, they quote a value. This covers the output of programs, which nobody has marked. */
 const VALUE = restAfter(
   /(?:invalid input (?:syntax|value) for [^:]{0,200}|malformed \w+ literal): /,
   /out of range: (?=")/,
@@ -55,8 +57,9 @@ const VALUE = restAfter(
   /[Pp]arameters: (?=\$1 = )/,
 );
 
+/** Also removes the marked texts of PostgreSQL, unless they are encrypted. */
 export function withoutStatements(text: string): string {
-  return text
+  return replaceMarked(text, (inner) => (isSealed(inner) ? marked(inner) : HIDDEN_TEXT))
     .replace(OF_TRANSACTION, `$1${HIDDEN_STATEMENT}`)
     .replace(OF_POSTGRES, `$1${HIDDEN_STATEMENT}`)
     .replace(VALUE, '$1(the value is hidden)');

@@ -1,5 +1,6 @@
 import { quote } from '../address.js';
 import type { Spec } from './spec.js';
+import { isSealed } from './spec-secrets.js';
 
 export const SETTING_NAME = /^[a-z_][a-z0-9_]{0,62}(\.[a-z_][a-z0-9_]{0,62}){0,3}$/;
 
@@ -63,6 +64,7 @@ function mistakeInSetting(name: string, value: string, members: number): string 
 
 function mistakeInRule(rule: string): string | undefined {
   if (/[\0\n\r]|\\\s*$/.test(rule)) return `the rule ${quote(rule)} must be one line`;
-  if (/^(local|host|hostssl|hostnossl|hostgssenc|hostnogssenc)\s/.test(rule)) return undefined;
+  if (isSealed(rule) || /^(local|host|hostssl|hostnossl|hostgssenc|hostnogssenc)\s/.test(rule))
+    return undefined;
   return `${quote(rule)} is no rule for pg_hba.conf. A rule looks like: host DATABASE ROLE 10.0.0.0/24 scram-sha-256`;
 }

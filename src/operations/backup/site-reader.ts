@@ -3,6 +3,7 @@ import type { BouncerAccess } from '../../domain/routing/bouncer-access.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { Spec } from '../../domain/operations/spec.js';
 import { textOf, withConnection, type Row } from '../../adapters/postgres/client/connection.js';
+import { openedValues } from '../../adapters/postgres/settings/sealed-values.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { findPostmaster } from '../../adapters/postgres/process/processes.js';
 import { quoteText, type Settings } from '../../adapters/postgres/settings/settings.js';
@@ -50,7 +51,7 @@ export class SiteReader {
       syncStandbys: spec.syncStandbys ?? (syncStandbys === 1 ? undefined : syncStandbys),
       rules: await this.#rules(paths, signal),
       settings,
-      config: spec.settings,
+      config: await openedValues(this.#options, spec.settings),
       missingFiles,
       hashes: await this.#readHashes(signal),
       bouncer: await bouncer(signal),

@@ -9,6 +9,7 @@ import type { OldPrimary, Server } from '../../domain/server.js';
 import { configurationOf, EMPTY_SPEC } from '../../domain/operations/spec.js';
 import type { BundlePart } from '../../domain/operations/upgrade.js';
 import type { Upgraded, UpgradeFindings } from '../../domain/operations/upgrade-state.js';
+import { openedValues } from '../../adapters/postgres/settings/sealed-values.js';
 import { checkSettings } from '../../adapters/postgres/settings/check-settings.js';
 import { syncFolder } from '../../adapters/postgres/files.js';
 import { exchangeData, finishExchange } from '../../adapters/postgres/disk/exchange.js';
@@ -118,7 +119,8 @@ export class LocalUpgrade {
   async #requireKnownSettings({ spec = EMPTY_SPEC }: Coordination, signal: AbortSignal): Promise<void> {
     const options = this.#options;
     try {
-      await checkSettings(options, configurationOf(spec, options.member).settings, signal);
+      const { settings } = configurationOf(spec, options.member);
+      await checkSettings(options, await openedValues(options, settings), signal);
     } catch (error) {
       if (!hasCode(error, 'refused')) throw error;
       const advice = 'Change that first, with pgcm config set or pgcm config unset';

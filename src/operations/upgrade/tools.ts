@@ -1,6 +1,7 @@
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
+import { textOfLog } from '../../domain/checks/server-text.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { textOf, withConnection, type Row } from '../../adapters/postgres/client/connection.js';
@@ -199,7 +200,7 @@ async function whyFailed({ stdout, stderr }: ExecResult, data: string): Promise<
   const failed = /^pg_restore: from TOC entry \d+; \d+ \d+ (.*)$/m.exec(logs)?.[1];
   const error = /^pg_restore: error: .*?ERROR: +(.*)$/m.exec(logs)?.[1];
   if (failed !== undefined && error !== undefined)
-    return `the new version rejects ${failed.replace(/ \S*$/, '')}: ${error}. Change or drop that object, or install the latest minor release of the new version`;
+    return `the new version rejects ${failed.replace(/ \S*$/, '')}: ${textOfLog(error)}. Change or drop that object, or install the latest minor release of the new version`;
   const said = tidy(`${stdout.split(/ ok\n|\bfatal\n/).at(-1) ?? ''} ${stderr}`).replace(
     /If you want to start the old.*?has been started\.|A list of .*|Consult the last few lines.*|Failure, exiting/g,
     '',

@@ -2,6 +2,7 @@ import { advanced, awaited, stageOf, type CaChange } from '../../domain/operatio
 import { EtcdAdmin } from '../../adapters/etcd/admin.js';
 import { appHostRights } from '../../adapters/etcd/rights.js';
 import { EtcdBackupStore } from '../../adapters/etcd/stores/operations/backup-store.js';
+import { sealStoredSpecs } from '../../adapters/etcd/stores/operations/spec-seal.js';
 import { EtcdCertificateStore } from '../../adapters/etcd/stores/hosts/certificate-store.js';
 import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
 import { keys } from '../../adapters/etcd/stores/keys.js';
@@ -28,6 +29,7 @@ export async function doClusterJobs(host: ThisHost, change: CaChange | undefined
   if (!granted.includes(keys.upkeep) && granted.includes(keys.topology))
     await admin.addRole(APP_ROLE, appHostRights, '/master', signal);
   await new EtcdBackupStore(etcd, repositoryKeys).sealRepositories(signal);
+  await sealStoredSpecs(etcd, await repositoryKeys(), signal);
   await scrubHistory(etcd, signal);
   await scrubJournal(etcd, signal);
   if (change === undefined || change.phase === 'done') return;

@@ -11,6 +11,7 @@ import { operationRecord } from '../../adapters/etcd/stores/operations/operation
 import { isAbout, trustsCancelled } from '../../setup/certificates/authority-change.js';
 import { reading } from '../../setup/programs/etcd.js';
 import { places } from '../../setup/places.js';
+import { textKey } from '../../util/crypto/sealed-text.js';
 import { keepRepositoryKeys, repositoryKeys } from '../../setup/certificates/repository-keys.js';
 import { storedSecrets } from '../../setup/certificates/cluster-secrets.js';
 import { siteWish } from '../../setup/certificates/site-certificate.js';
@@ -127,7 +128,7 @@ export class Upkeep {
       certificates: await certificateEnds(system, server),
       clientTlsProblem: site.kind === 'unusable' ? site.problem : undefined,
       old: await oldUnits(system),
-      keys: (await repositoryKeys()).map(keyId),
+      keys: (await repositoryKeys()).flatMap((key) => [key, textKey(key)]).map(keyId),
     };
     await this.#reports.put(report, signal);
     return report;

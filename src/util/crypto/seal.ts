@@ -20,8 +20,9 @@ export function derivedKey(privateKey: string, purpose: string): Buffer {
 
 export const keyId = (key: Buffer): string => createHash('sha256').update(key).digest('hex').slice(0, 16);
 
-export function seal(text: string, key: Buffer): string {
-  const nonce = randomBytes(NONCE_BYTES);
+/** @param unique bytes that no other text gets with this key */
+export function seal(text: string, key: Buffer, unique: Buffer = randomBytes(NONCE_BYTES)): string {
+  const nonce = unique.subarray(0, NONCE_BYTES);
   const cipher = createCipheriv(CIPHER, key, nonce);
   const body = Buffer.concat([cipher.update(text, 'utf8'), cipher.final()]);
   return Buffer.concat([nonce, cipher.getAuthTag(), body]).toString('base64');

@@ -2,7 +2,6 @@ import { z } from 'zod';
 import { quote } from '../../../domain/address.js';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import type { Revision } from '../../../domain/routing/route.js';
-import { withoutStatements } from '../../../domain/checks/statements.js';
 import type { KeyValue } from '../client/kv.js';
 
 export { object, sparse } from '../../../util/text/wire-object.js';
@@ -74,19 +73,21 @@ function describeIssues({ issues }: z.ZodError): string {
 export function text(max: number, description: string): z.ZodString {
   return z
     .string()
-    .overwrite((value) => shorten(isHiding ? withoutStatements(value) : value, max))
+    .overwrite((value) => shorten(changeText?.(value, max) ?? value, max))
     .meta({ description });
 }
 
-let isHiding = false;
+type TextChange = (text: string, max: number) => string;
 
-/** While `convert` runs, every `text` field loses its statements. A schema also serves for output, which keeps them. */
-export function hidingStatements<T>(convert: () => T): T {
-  isHiding = true;
+let changeText: TextChange | undefined;
+
+/** While `convert` runs, every `text` field passes `change`. A schema also serves for output, which keeps its texts. */
+export function changingTexts<T>(change: TextChange, convert: () => T): T {
+  changeText = change;
   try {
     return convert();
   } finally {
-    isHiding = false;
+    changeText = undefined;
   }
 }
 

@@ -4,8 +4,9 @@ import { quote } from '../../../domain/address.js';
 import type { PgcmError } from '../../../domain/errors.js';
 import { FORMAT, KEY_FILE_FORMAT, NEWEST_FORMAT, newerFormatError } from '../../../domain/formats.js';
 import type { KeyValue } from '../client/kv.js';
-import { hidingStatements, JsonRecord } from './json-record.js';
+import { changingTexts, JsonRecord } from './json-record.js';
 import { keys } from './keys.js';
+import { textFromStore, textToStore } from './stored-texts.js';
 
 type Fields = Readonly<Record<string, unknown>>;
 type Stored = Pick<KeyValue, 'key' | 'value'>;
@@ -20,7 +21,7 @@ export class StoredRecord<T, Json = unknown> extends JsonRecord<T, Json> {
   /** @throws PgcmError `unsupported` if the value has a newer format, or `invalid-answer` if it is not valid */
   override parse(value: Buffer, where: string): T {
     refuseNewer({ key: where, value });
-    return hidingStatements(() => super.parse(value, where));
+    return changingTexts(textFromStore, () => super.parse(value, where));
   }
 
   /**
@@ -30,7 +31,7 @@ export class StoredRecord<T, Json = unknown> extends JsonRecord<T, Json> {
    */
   stored(value: T, before?: Stored): string {
     refuseNewer(before);
-    const json = hidingStatements(() => this.serialise(value));
+    const json = changingTexts(textToStore, () => this.serialise(value));
     const own = { ...(JSON.parse(json) as Fields), ...this.versionOf(value) };
     const text = JSON.stringify(withUnknown(this.schema, own, before && fieldsOf(before.value)));
     // No build reads a value above the size limit, so the unknown fields would make the whole record useless.

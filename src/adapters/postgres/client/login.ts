@@ -1,6 +1,7 @@
 import { Socket } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
 import { Client, DatabaseError, type ClientConfig } from 'pg';
+import { textOfServer, type ServerMessage } from '../../../domain/checks/server-text.js';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import {
   finishingStatements,
@@ -97,6 +98,11 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
       Object.assign(client, { password: refuse }),
     );
   }
+  // Before the listeners of `pg`, so that nobody gets a text that quotes data without its marks.
+  for (const event of ['errorMessage', 'notice'])
+    client.connection.prependListener(event, (sent: ServerMessage) =>
+      Object.assign(sent, { message: textOfServer(sent) }),
+    );
   let version = 0;
   client.connection.on('parameterStatus', (status: { parameterName: string; parameterValue: string }) => {
     if (status.parameterName === 'server_version') version = Number.parseInt(status.parameterValue, 10);

@@ -1,3 +1,5 @@
+import { textOfLog } from '../../../domain/checks/server-text.js';
+
 /**
  * Finds in PostgreSQL's log why the server has ended. The result goes to etcd, so it never comes from a line that quotes
  * a statement, even if that statement looks like a line of the log.
@@ -36,9 +38,9 @@ const isLog =
   ({ severity, message }: Entry): boolean =>
     severity === 'LOG' && pattern.test(message);
 
-/** These only end one client, or the WAL receiver. They often follow the error that has ended the server. */
+/** These only end one client, the archiver or the WAL receiver. They often follow the error that has ended the server. */
 const OF_OTHERS =
-  /^(the database system is|terminating (connection|walreceiver|autovacuum|background worker|logical)|could not (connect to the primary|receive data from WAL|start WAL streaming|send data to)|connection to client lost|streaming replication receiver|no pg_hba\.conf entry|\w+ authentication failed|sorry, too many|(role|database) ".*" does not exist)/;
+  /^(the database system is|archive command|terminating (connection|walreceiver|autovacuum|background worker|logical)|could not (connect to the primary|receive data from WAL|start WAL streaming|send data to)|connection to client lost|streaming replication receiver|no pg_hba\.conf entry|\w+ authentication failed|sorry, too many|(role|database) ".*" does not exist)/;
 
 /** Lines that PostgreSQL logs before "configuration file contains errors", which alone would not help. */
 const CONFIGURATION_ERROR =
@@ -92,9 +94,10 @@ export function lastDeath(text: string): string | undefined {
 }
 
 export interface WorkerError {
+  /** These two may quote a row, so they must not be shown. */
   readonly message: string;
-  /** It may quote a row, so it must not be shown. */
   readonly context: string;
+  readonly shown: string;
 }
 
 const WORKER_FAILED = /^background worker "logical replication[\w ]*" \(PID (\d+)\) exited/;
@@ -102,15 +105,14 @@ const WORKER_FAILED = /^background worker "logical replication[\w ]*" \(PID (\d+
 /** The errors that have ended workers of logical replication. */
 export function workerErrors(text: string): readonly WorkerError[] {
   const entries = entriesOf(text);
-  return entries.flatMap(({ severity, message }, at) => {
-    const pid = severity === 'LOG' ? WORKER_FAILED.exec(message)?.[1] : undefined;
+  return entries.flatMap((entry, at) => {
+    const pid = entry.severity === 'LOG' ? WORKER_FAILED.exec(entry.message)?.[1] : undefined;
     if (pid === undefined) return [];
     const own = entries.slice(0, at).filter(({ prefix }) => prefix.split(/\D/).includes(pid));
     const error = own.findLastIndex((one) => one.severity === 'ERROR');
     if (error < 0) return [];
-    return {
-      message: own[error]?.message ?? '',
-      context: own.slice(error).find((one) => one.severity === 'CONTEXT')?.whole ?? '',
-    };
+    const context = own.slice(error).find((one) => one.severity === 'CONTEXT')?.whole ?? '';
+    const message = own[error]?.message ?? '';
+    return { message, context, shown: textOfLog(message, context) };
   });
 }

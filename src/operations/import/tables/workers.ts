@@ -191,7 +191,7 @@ export class ReplicationWorkers {
         'unavailable',
         `database ${database}: ${from.title} has lost the slot ${flow.slot}. Raise max_slot_wal_keep_size there`,
       );
-    this.#lastError = errors.at(-1)?.message ?? this.#lastError;
+    this.#lastError = errors.at(-1)?.shown ?? this.#lastError;
     const changed = await withdraw(flow);
     if (changed.length > 0)
       await this.#task.say(`the source has changed these tables of ${database} meanwhile: ${some(changed)}`);
@@ -203,7 +203,7 @@ export class ReplicationWorkers {
     if (await addEnumValues(this.#task, database)) return true;
     const logged = (await subscribedTables(flow)).flatMap((table) => {
       const error = errors.find((one) => isAbout(one, subscription, table));
-      return error === undefined ? [] : { name: table.name, message: error.message };
+      return error === undefined ? [] : { name: table.name, message: error.shown };
     });
     return this.#giveUp(logged.length > 0 ? logged : await this.#tablesBehind(failing));
   }

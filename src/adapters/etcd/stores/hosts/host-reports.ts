@@ -62,7 +62,11 @@ export const hostReport = new StoredRecord<HostReport>(
         .meta({ description: 'Only from the clean shutdown of an application host until its next report.' }),
       stage: text(64, 'The id of a replacement of the CA, and the last phase that the host has completed.'),
       problem: text(1_000, 'Why the host cannot complete the current phase. Otherwise empty.'),
-      keys: list(id(''), 50, "The ids of the host's keys for the record of the backup repository."),
+      keys: list(
+        id(''),
+        50,
+        "The ids of the host's keys for the record of the backup repository, and for encrypted texts.",
+      ),
     }),
     'answer',
     'clientTlsProblem',

@@ -10,13 +10,14 @@ import { PgcmError } from '../../../../domain/errors.js';
 import type { Spec } from '../../../../domain/operations/spec.js';
 import type { Etcd } from '../../client/client.js';
 import { backupRequest, backupState, MOST_BACKUPS, repositoryRecord, verifyState } from './backup-records.js';
-import { backupKeys, importKeys, keys, operationKeys, memberKeys, notifyKeys } from '../keys.js';
+import { backupKeys, importKeys, keys, operationKeys, notifyKeys } from '../keys.js';
 import { clusterSpec } from './operation-records.js';
 import type { StoredRecord } from '../stored-record.js';
 import { hostname } from 'node:os';
 import { keyId, seal, unseal } from '../../../../util/crypto/seal.js';
 import { repositoryOptions, type StoredRepository } from './backup-records.js';
-import { EtcdHostReports } from '../hosts/host-reports.js';
+import { commonKey, type CommonKey } from '../hosts/common-key.js';
+import { sealedSpec } from './spec-seal.js';
 import { changeRecord } from '../put-record.js';
 
 /** This host's keys for the record of a repository. The newest comes first. */
@@ -76,19 +77,8 @@ export class EtcdBackupStore implements BackupStore {
     for (const kv of kvs) await changeRecord(this.#etcd, kv.key, repositoryRecord, change, signal);
   }
 
-  /** The newest key that every member has, and the members that lack this host's newest. An earlier release has none. */
-  async #commonKey(signal: AbortSignal): Promise<{ key: Buffer | undefined; lacking: readonly string[] }> {
-    const own = await this.#keys();
-    const [newest] = own;
-    if (newest === undefined) return { key: undefined, lacking: [] };
-    const prefix = memberKeys.members;
-    const { kvs } = await this.#etcd.read({ prefix, keysOnly: true }, signal);
-    const reports = await new EtcdHostReports(this.#etcd).list(signal);
-    const without = (key: Buffer): readonly string[] =>
-      kvs
-        .map((kv) => kv.key.slice(prefix.length))
-        .filter((member) => !reports.some((one) => one.name === member && one.keys.includes(keyId(key))));
-    return { key: own.find((key) => without(key).length === 0), lacking: without(newest) };
+  async #commonKey(signal: AbortSignal): Promise<CommonKey> {
+    return commonKey(this.#etcd, await this.#keys(), signal);
   }
 
   async keepOnly(ids: readonly string[], signal: AbortSignal): Promise<void> {
@@ -116,8 +106,9 @@ export class EtcdBackupStore implements BackupStore {
   }
 
   /** Only before the cluster exists. Afterwards, only an operation writes the spec. */
-  putFirstSpec(spec: Spec, signal: AbortSignal): Promise<void> {
-    return this.#put(operationKeys.spec, clusterSpec, spec, signal);
+  async putFirstSpec(spec: Spec, signal: AbortSignal): Promise<void> {
+    const [key] = await this.#keys();
+    await this.#put(operationKeys.spec, clusterSpec, sealedSpec(spec, key), signal);
   }
 
   async #put<T>(key: string, record: StoredRecord<T>, value: T, signal: AbortSignal): Promise<void> {

@@ -47,7 +47,9 @@ export const clusterSpec = new StoredRecord<Spec>(
   sparse(
     object({
       revision: count('Rises by one with each change.'),
-      settings: settings("PostgreSQL's settings for all members."),
+      settings: settings(
+        "PostgreSQL's settings for all members. In etcd, a value or a rule that can hold a secret is `pgcm-sealed:` and its encrypted text.",
+      ),
       hba: z
         .array(line)
         .readonly()

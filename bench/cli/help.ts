@@ -34,7 +34,7 @@ Benchmarks
   idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?
   outage      How soon does a proxy use a new primary after all etcd members have been killed, or frozen?
   start       How long do \`pgcm --help\` and \`pgcm version\` take on a host with the Debian package?
-  pooler      How much throughput does pgbench lose through the pooled and the session endpoint?
+  pooler      How much throughput does pgbench lose through the pooled endpoint, with and without its reset, and the session endpoint?
 
 What \`switchover\` and \`loss\` report
   Each client tries to make --rate inserts per second through PgBouncer. A client never retries a failed insert.
@@ -147,6 +147,7 @@ Options of \`pooler\`
   tps                 transactions per second
   percent_of_direct   tps, compared with the neighbouring run without PgBouncer
   pgbouncer_cpu_us    PgBouncer's CPU time for one transaction, in microseconds
+  primary_cpu_us      the same for all services on the primary's host
 
 Options of \`switchover\`, \`loss\` and \`idle\`
   --cluster KIND      the cluster manager: native, pacemaker or patroni (native). A native cluster is installed as the

@@ -3,12 +3,14 @@ import { spread, type Spread } from '../common/measure.js';
 
 export interface PoolerRun {
   readonly workload: string;
-  readonly way: 'direct' | 'pooled' | 'session';
+  readonly way: 'direct' | 'pooled' | 'no-reset' | 'session';
   /** The runs of one round follow each other, so they saw a similar machine. */
   readonly round: number;
   readonly tps: number;
   /** PgBouncer's CPU time for one transaction, in microseconds. */
   readonly cpu: number;
+  /** That of all services on the primary's host. */
+  readonly primaryCpu: number;
 }
 
 export interface PoolerFigures extends Pick<PoolerRun, 'workload' | 'way'> {
@@ -16,6 +18,7 @@ export interface PoolerFigures extends Pick<PoolerRun, 'workload' | 'way'> {
   /** The throughput, compared with the direct run of the same round. */
   readonly percent_of_direct: Spread;
   readonly pgbouncer_cpu_us: Spread;
+  readonly primary_cpu_us: Spread;
 }
 
 /** One entry for each workload and way. */
@@ -25,12 +28,13 @@ export function poolerFigures(runs: readonly PoolerRun[]): PoolerFigures[] {
       runs.filter((run) => run.workload === workload && run.way === way);
     const direct = (round: number): number =>
       of('direct').find((run) => run.round === round)?.tps ?? Number.NaN;
-    return (['direct', 'pooled', 'session'] as const).map((way) => ({
+    return (['direct', 'pooled', 'no-reset', 'session'] as const).map((way) => ({
       workload,
       way,
       tps: spread(of(way).map(({ tps }) => tps)),
       percent_of_direct: spread(of(way).map(({ tps, round }) => (100 * tps) / direct(round))),
       pgbouncer_cpu_us: spread(of(way).map(({ cpu }) => cpu)),
+      primary_cpu_us: spread(of(way).map(({ primaryCpu }) => primaryCpu)),
     }));
   });
 }

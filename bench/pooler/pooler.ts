@@ -24,6 +24,7 @@ export interface PoolerReport {
 const ways = [
   { way: 'direct', host: 'pg01', port: 5432, unit: undefined },
   { way: 'pooled', host: 'localhost', port: 6432, unit: 'pgbouncer' },
+  { way: 'no-reset', host: 'localhost', port: 6432, unit: 'pgbouncer' },
   { way: 'session', host: 'localhost', port: 6433, unit: 'pgcm-pgbouncer@session' },
 ] as const;
 
@@ -76,11 +77,25 @@ async function measure(
   { seconds, clients, signal }: PoolerOptions,
 ): Promise<Omit<PoolerRun, 'round'>> {
   const command = pgbench(way, `--no-vacuum --builtin=${workload} --client=${clients} --time=${seconds}`);
-  const before = await cpuMicroseconds(hosts, way);
+  if (way.unit === 'pgbouncer') await setReset(hosts, way.way === 'pooled');
+  const cpuTimes = (): Promise<[number, number]> =>
+    Promise.all([cpuMicroseconds(hosts, 'app1', way.unit), cpuMicroseconds(hosts, 'pg01', 'system.slice')]);
+  const before = await cpuTimes();
   const output = await hosts.check('app1', command, { timeoutMs: (seconds + 120) * 1_000, signal });
-  const used = (await cpuMicroseconds(hosts, way)) - before;
+  const after = await cpuTimes();
   const { transactions, tps } = readPgbench(output);
-  return { workload, way: way.way, tps, cpu: used / transactions };
+  return {
+    workload,
+    way: way.way,
+    tps,
+    cpu: (after[0] - before[0]) / transactions,
+    primaryCpu: (after[1] - before[1]) / transactions,
+  };
+}
+
+async function setReset(hosts: Hosts, isOn: boolean): Promise<void> {
+  const psql = 'PGPASSWORD=$(cat /etc/pgcm/pgbouncer-password) psql -h /run/postgresql -p 6432 -U pgbouncer';
+  await hosts.check('app1', `${psql} -c 'SET server_reset_query_always = ${Number(isOn)}' pgbouncer`);
 }
 
 function pgbench({ host, port }: Way, args: string): string {
@@ -88,8 +103,8 @@ function pgbench({ host, port }: Way, args: string): string {
   return `${password} pgbench ${args} --host=${host} --port=${port} --username=app app`;
 }
 
-/** The CPU time that this way's PgBouncer has used since it started. */
-async function cpuMicroseconds(hosts: Hosts, { unit }: Way): Promise<number> {
+/** The CPU time that a unit of systemd has used since it started. */
+async function cpuMicroseconds(hosts: Hosts, host: string, unit: string | undefined): Promise<number> {
   if (unit === undefined) return 0;
-  return Number(await hosts.check('app1', `systemctl show --value --property=CPUUsageNSec ${unit}`)) / 1_000;
+  return Number(await hosts.check(host, `systemctl show --value --property=CPUUsageNSec ${unit}`)) / 1_000;
 }

@@ -12,6 +12,7 @@ import { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
 import { PauseManager } from '../../src/adapters/pgbouncer/pausing/pause-manager.js';
 import { events } from '../../src/domain/events.js';
 import type { PauseScope } from '../../src/domain/routing/bouncer.js';
+import { sessionReset } from '../../src/domain/routing/session-reset.js';
 import { FakeLog } from '../fakes/log.js';
 import { Random } from '../torture/random.js';
 import type { PgBouncerVersion } from './binaries.js';
@@ -73,7 +74,8 @@ describe(`awkward clients (seed ${seed}), in pauses that move them to another se
     t: TestContext,
     { rounds, version = 'new', delaysPackets = true, usesUnixSocket = false }: Sweep,
   ): Promise<readonly string[]> {
-    const pooler = await startPgBouncer({ version, databases: databasesOn(serverOf(0)), settings: SETTINGS });
+    const settings = `${SETTINGS}\nserver_reset_query_always = 1\nserver_reset_query = ${sessionReset(version === 'new')}`;
+    const pooler = await startPgBouncer({ version, databases: databasesOn(serverOf(0)), settings });
     const { folder, port } = pooler;
     const log = new FakeLog();
     const login = { user: 'pgbouncer', password: 'secret', database: 'pgbouncer', staysOpen: true };

@@ -197,25 +197,6 @@ for (const version of ['new', 'old'] as const) {
       assert.equal(host.state?.preparesStatements, version === 'old' ? false : undefined);
     });
 
-    it('replaces the pooled connections whose search_path pg_dump has emptied', async () => {
-      const [dump, app] = [
-        await host.connect('pooled', { application_name: 'pg_dump' }),
-        await host.connect('pooled'),
-      ];
-      await dump.query(`SELECT set_config('search_path', '', false)`);
-      await app.query('BEGIN');
-      assert.equal(await valueOf(app, `current_setting('search_path')`), '');
-      await dump.query('BEGIN');
-      await app.query('COMMIT');
-      await eventually(async () => (await valueOf(app, `current_setting('search_path')`)) !== '');
-      await dump.query('COMMIT');
-      await dump.end();
-      await eventually(() => host.state?.pooledTools !== undefined);
-      assert.deepEqual(host.state?.pooledTools, [
-        { user: 'postgres', database: 'postgres', application: 'pg_dump' },
-      ]);
-    });
-
     if (version === 'old') return;
 
     it('closes a session that is never idle, between two of its transactions', async () => {

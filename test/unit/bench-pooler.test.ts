@@ -5,9 +5,10 @@ import { poolerFigures, readPgbench, type PoolerRun } from '../../bench/pooler/p
 describe("the figures of the pooler's benchmark", () => {
   it('compare each run with the direct run of its own round and workload', () => {
     const round = (workload: string, number: number, direct: number, pooled: number): PoolerRun[] => [
-      { workload, round: number, way: 'pooled', tps: pooled, cpu: 80 },
-      { workload, round: number, way: 'session', tps: pooled, cpu: 70 },
-      { workload, round: number, way: 'direct', tps: direct, cpu: 0 },
+      { workload, round: number, way: 'pooled', tps: pooled, cpu: 80, primaryCpu: 200 },
+      { workload, round: number, way: 'no-reset', tps: pooled, cpu: 60, primaryCpu: 100 },
+      { workload, round: number, way: 'session', tps: pooled, cpu: 70, primaryCpu: 100 },
+      { workload, round: number, way: 'direct', tps: direct, cpu: 0, primaryCpu: 100 },
     ];
     const figures = poolerFigures([
       ...round('read', 1, 1_000, 700),

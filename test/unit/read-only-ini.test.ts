@@ -3,6 +3,7 @@ import { describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import { nextHealth } from '../../src/domain/replication/replica-health.js';
 import { routeView } from '../../src/domain/routing/route-view.js';
+import { sessionReset } from '../../src/domain/routing/session-reset.js';
 import type { BouncerSettings } from '../../src/adapters/pgbouncer/endpoints/derive.js';
 import { oneOf, withVerifiableHosts } from '../../src/adapters/pgbouncer/endpoints/read-only-hosts.js';
 import { readOnlyIni } from '../../src/adapters/pgbouncer/endpoints/read-only-ini.js';
@@ -45,6 +46,17 @@ describe('the configuration for readers', () => {
     const reset = 'server_reset_query_always = 1\nserver_reset_query = DEALLOCATE ALL\n';
     const { fixed } = derive(iniWith('* = host=10.77.0.11', 'prefer') + reset);
     assert.equal(fixed['server_reset_query'], 'DEALLOCATE ALL; SET default_transaction_read_only = on');
+  });
+
+  it("fits pgcm's reset into the 506 bytes that PgBouncer can send", () => {
+    for (const reset of [sessionReset(true), sessionReset(false)]) {
+      const lines = `server_reset_query_always = 1\nserver_reset_query = ${reset}\n`;
+      const own = String(
+        derive(iniWith('* = host=10.77.0.11', 'prefer') + lines).fixed['server_reset_query'],
+      );
+      assert.match(own, /RESET ALL.*SET default_transaction_read_only = on/);
+      assert.ok(Math.max(reset.length, own.length) <= 506, own);
+    }
   });
 
   it('reduces a list of hosts on the pooled port to one, but only with verify-full', () => {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { statusFindings } from '../../src/checks/findings/all.js';
 import type { OpenTransaction } from '../../src/domain/checks/inspection.js';
-import type { SessionUse } from '../../src/domain/routing/session-use.js';
+import { SESSION_MARK, type SessionUse } from '../../src/domain/routing/session-use.js';
 import type { ProxyState } from '../../src/domain/cluster/switchover.js';
 import { describeDryRun, dryRun } from '../../src/operations/switchover/dry-run.js';
 import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
@@ -166,6 +166,15 @@ describe('pgcm status about the ways to connect', () => {
     const pooledTools = [{ user: 'app', database: 'shop', application: 'pg_dump' }];
     const [text] = await found(await clusterWith({ pooledTools }), 'needs-session');
     assert.match(text ?? '', /^notice: pg_dump \(role app, database shop\).* of app01 .*session endpoint/);
+  });
+
+  it('names the role whose LISTEN or lock the reset has found, and the port to use', async () => {
+    const pooledTools = [{ user: 'app', database: 'shop', application: SESSION_MARK }];
+    const [text] = await found(await clusterWith({ pooledTools }), 'needs-session');
+    assert.match(
+      text ?? '',
+      /^notice: .* on app01 \(role app, database shop\).*LISTEN.*advisory lock.*port 6433/,
+    );
   });
 
   it('names a session endpoint that refuses further clients, and the file with its limit', async () => {

@@ -1,5 +1,6 @@
 import { parseAddress, type Address } from '../../domain/address.js';
 import type { RouteView, ViewedMember } from '../../domain/routing/route-view.js';
+import { sessionReset } from '../../domain/routing/session-reset.js';
 
 /** The type of a template variable: a string, a list for #each, or an object with fields. */
 export type Shape = (
@@ -42,6 +43,7 @@ export const templateNames = {
     Replicas: members,
     Members: members,
     PreparedStatements: text,
+    SessionReset: text,
     Cluster: {
       kind: 'fields',
       fields: { SystemIdentifier: text, Timeline: text, State: text },
@@ -64,6 +66,7 @@ export function templateContext(view: RouteView): Record<keyof typeof templateNa
     Replicas: replicas.map(named),
     Members: view.members.map(named),
     PreparedStatements: view.preparedStatements === true,
+    SessionReset: sessionReset(view.preparedStatements === true),
     Cluster: cluster !== undefined && {
       SystemIdentifier: cluster.systemIdentifier,
       Timeline: String(cluster.timeline),

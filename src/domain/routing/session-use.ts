@@ -1,7 +1,10 @@
 /** PostgreSQL's programs that change the settings of their session, by application_name. */
 export const DUMP_TOOLS: readonly string[] = ['pg_dump', 'pg_dumpall', 'pg_restore'];
 
-/** A run of one of these programs through a pooled endpoint. */
+/** The application_name of an idle pooled backend on which a client has left a LISTEN or an advisory lock. */
+export const SESSION_MARK = 'use 6433';
+
+/** A client of a pooled endpoint that needs a session. `application` is one of `DUMP_TOOLS`, or `SESSION_MARK`. */
 export interface PooledTool {
   readonly user: string;
   readonly database: string;

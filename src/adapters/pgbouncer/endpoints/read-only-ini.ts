@@ -1,4 +1,5 @@
 import { LOGIN_RETRY_WHILE_PAUSED } from '../../../domain/routing/bouncer.js';
+import { sessionReset } from '../../../domain/routing/session-reset.js';
 import { settingsOf, withEntries, type Parameter, type BouncerSettings } from './derive.js';
 import type { Derivation, Derived } from './endpoint-ini.js';
 import { PRIMARY_ONLY } from './primary-only.js';
@@ -53,18 +54,21 @@ export function readOnlyIni({ ini, view, local = {} }: Derivation, clusterCa: st
       // Readers can move to another standby only between their transactions.
       pool_mode: 'transaction',
       // Some drivers send RESET ALL or DISCARD ALL, which would undo connect_query.
-      server_reset_query: [...resetOf(settings), READ_ONLY].join('; '),
+      server_reset_query: resetOf(settings),
       server_reset_query_always: 1,
       ...(hosts.length === 0 ? { query_wait_timeout: WAIT_WITHOUT_STANDBY, min_pool_size: 0 } : {}),
     },
   };
 }
 
-/** What the template runs after each transaction. DISCARD ALL cannot be combined with another statement. */
-function resetOf(settings: BouncerSettings): readonly string[] {
-  if (String(settings['server_reset_query_always']) !== '1') return [];
+/** What the template runs after each transaction, and then `READ_ONLY`. */
+function resetOf(settings: BouncerSettings): string {
+  if (String(settings['server_reset_query_always']) !== '1') return READ_ONLY;
   const query = String(settings['server_reset_query'] ?? 'DISCARD ALL');
-  return query === '' ? [] : [query.replace(/DISCARD\s+ALL/i, 'DEALLOCATE ALL; RESET ALL')];
+  if (query === sessionReset(true)) return sessionReset(true, READ_ONLY);
+  // DISCARD ALL cannot be combined with another statement.
+  if (query === sessionReset(false) || /DISCARD\s+ALL/i.test(query)) return sessionReset(false, READ_ONLY);
+  return query === '' ? READ_ONLY : `${query}; ${READ_ONLY}`;
 }
 
 /** Removes the outer quotes only, so that the text can be quoted again. */

@@ -9,7 +9,10 @@ const START = String.raw`^(\s|/\*[^*]*\*/)*`;
 /** Drivers set harmless things when they connect. These change what the statements of other clients do. */
 const HARMFUL = String.raw`(search_path|schema|role|authorization|characteristics|\w+_timeout|default_transaction_\w+|row_security|\w+\.\w+)`;
 
-/** PostgreSQL shows only the last statement of a backend. So on a busy pool, only locks and running tools are certain. */
+/**
+ * PostgreSQL shows only the last statement of a backend. So on a busy pool, only locks and running tools are certain.
+ * Where PgBouncer runs `sessionReset`, that is always the last statement, and `PooledWatch` finds its mark instead.
+ */
 const USES = String.raw`
   SELECT * FROM (
     SELECT pid, usename::text, datname::text, application_name, CASE

@@ -44,8 +44,8 @@ export function sessionIni({ ini, view, isRecent }: Derivation): Derived {
       max_user_connections: 0,
       // Before 1.24, every RELOAD marks TLS connections for closing. So pgcm turns this on only when it wants that.
       server_fast_close: 0,
-      // pgcm uses transaction pooling while it closes sessions. PgBouncer must not begin to rename statements then.
-      ...(isRecent ? { max_prepared_statements: 0 } : {}),
+      // pgcm uses transaction pooling while it closes sessions. PgBouncer must not rename statements or reset a session then.
+      ...(isRecent ? { max_prepared_statements: 0, server_reset_query_always: 0 } : {}),
     },
   };
 }

@@ -140,7 +140,7 @@ describe("PgBouncer's limit for a wait", () => {
 
 it('waits for the RECONNECT, so that the RESUME cannot overtake it', async () => {
   let isDone = false;
-  const reconnect = async (_: undefined, signal: AbortSignal): Promise<void> => {
+  const reconnect = async (signal: AbortSignal): Promise<void> => {
     isDone = (await sleep(50, signal)) === 'elapsed';
   };
   const bouncer = Object.assign(new FakeBouncer(), { connections: { reconnect } });

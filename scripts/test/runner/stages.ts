@@ -36,7 +36,7 @@ const dependsOnVersion = oneOf(
   'etcd-(alarms|client|coordination|facts|formats|move-leader|replaced|restore|rights|shared-watch|tls)',
   '(join|leave)-etcd',
   'pgbouncer-(?!backport).*',
-  'client-rules|login-probes|password-change|read-only|reuseport|session-uses|template-defaults',
+  'client-rules|login-probes|password-change|read-only|reuseport|session-reset|session-uses|template-defaults',
   'postgres(-.*)?',
   'server-(archive-timelines|copy|create|encodings|promote|rewind|rights|run|settings|slots)',
   'failover-slots|recovery-wal|replication-manager|restore-safety|setup-existing|synchronous-names',

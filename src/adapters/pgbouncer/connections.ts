@@ -1,13 +1,7 @@
 import type { ServerConnection, ServerConnections } from '../../domain/routing/endpoints.js';
 import type { Limit, Milliseconds } from '../../domain/time.js';
 import { runWithDeadline, sleep } from '../../util/time/deadline.js';
-import {
-  ALREADY_PAUSED,
-  errorContains,
-  quoted,
-  type ConsoleClient,
-  type ConsoleRow,
-} from './console-connection.js';
+import { ALREADY_PAUSED, errorContains, type ConsoleClient, type ConsoleRow } from './console-connection.js';
 
 const ANSWERED_WITHIN: Milliseconds = 10;
 
@@ -65,8 +59,8 @@ export class PgBouncerConnections implements ServerConnections {
     }
   }
 
-  async reconnect(database: string | undefined, signal: AbortSignal): Promise<void> {
-    await this.#console.ask(database === undefined ? 'RECONNECT' : `RECONNECT ${quoted(database)}`, signal);
+  async reconnect(signal: AbortSignal): Promise<void> {
+    await this.#console.ask('RECONNECT', signal);
   }
 
   /**

@@ -1,4 +1,4 @@
-import type { SessionFeature, SessionUse } from '../../domain/routing/session-use.js';
+import { SESSION_MARK, type SessionFeature, type SessionUse } from '../../domain/routing/session-use.js';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { isSameName } from '../absence.js';
 import { checkupOf, primaryNode, valueOf, type Facts } from '../observe.js';
@@ -112,7 +112,7 @@ export function packetRuleFindings(facts: Facts): readonly Finding[] {
 }
 
 const harms: Readonly<Record<SessionFeature, string>> = {
-  dump: 'dumps or restores a database. This breaks other clients, and a dump may be impossible to restore',
+  dump: 'dumps or restores a database. Its settings do not last, so a dump may be incomplete or impossible to restore',
   'advisory-lock': 'has left an advisory lock on a shared connection. Other clients can take the same lock',
   listen: 'has run LISTEN. It will miss notifications',
   setting: 'has changed a setting with SET. This affects other clients, and does not last',
@@ -127,15 +127,18 @@ export function needsSessionFindings(facts: Facts): readonly Finding[] {
   return [...presentUses(facts), ...recentTools(facts)];
 }
 
+const USE_SESSIONS = 'connect this client to the session endpoint, port 6433';
+
 function recentTools(facts: Facts): readonly Finding[] {
   const texts = proxiesOf(facts).flatMap(({ id, pooledTools = [] }) =>
-    pooledTools.map(
-      ({ user, database, application }) =>
-        `${application} (role ${user}, database ${database}) has used the pooled endpoint of ${id} in the last hour. Other clients may have been told that a table does not exist, and a dump may be impossible to restore`,
-    ),
+    pooledTools.map(({ user, database, application }) => {
+      const who = `(role ${user}, database ${database})`;
+      return application === SESSION_MARK
+        ? `a pooled client on ${id} ${who} has used LISTEN or a session's advisory lock in the last hour. Both end with the transaction, so it misses notifications, or others can take its lock`
+        : `${application} ${who} has used the pooled endpoint of ${id} in the last hour. Its settings do not last there, so a dump may be incomplete or impossible to restore`;
+    }),
   );
-  const wayOut = 'run it again through the session endpoint, see docs/connect.md';
-  return texts.slice(0, MOST_NAMED).map((text) => notice('needs-session', '', text, wayOut));
+  return texts.slice(0, MOST_NAMED).map((text) => notice('needs-session', '', text, USE_SESSIONS));
 }
 
 function presentUses(facts: Facts): readonly Finding[] {
@@ -146,12 +149,7 @@ function presentUses(facts: Facts): readonly Finding[] {
   return [...new Map(found)].slice(0, MOST_NAMED).map(([text, { feature, pid }]) => {
     const unlock =
       feature === 'advisory-lock' ? `; to free the lock, run: SELECT pg_terminate_backend(${pid})` : '';
-    return notice(
-      'needs-session',
-      '',
-      text,
-      `connect this client to the session endpoint, see docs/connect.md${unlock}`,
-    );
+    return notice('needs-session', '', text, `${USE_SESSIONS}${unlock}`);
   });
 }
 

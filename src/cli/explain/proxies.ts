@@ -116,9 +116,9 @@ export const proxiesGroup = {
     },
     'needs-session': {
       means:
-        'A pooled client dumps or restores a database, has left an advisory lock, or has just run LISTEN, SET, PREPARE, a cursor with hold or CREATE TEMP TABLE. PostgreSQL shows only the last statement of each connection, so pgcm misses many on a busy pool.',
-      risk: 'That state is lost, or reaches another client.',
-      cure: 'Connect this client to the session endpoint.',
+        'In the last hour, a pooled client has used LISTEN, held an advisory lock beyond its transaction, or dumped or restored a database. Without the reset between clients, pgcm sees only locks, dumps, and the last statement of each connection.',
+      risk: 'The client loses that state without an error. Without the reset, another client inherits it.',
+      cure: 'Connect this client to the session endpoint, port 6433.',
       see: ['connect.md'],
     },
     'bouncer-silent': {

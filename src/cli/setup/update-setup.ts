@@ -8,6 +8,7 @@ import { System } from '../../setup/system.js';
 import { planUpdate, type FileUpdate } from '../../setup/update/plan.js';
 import { updateSteps } from '../../setup/update/steps.js';
 import type { Command } from '../context.js';
+import { resetEffects } from '../status/session-clients.js';
 import { howToConnect, requireRoot, showPlan } from './setup.js';
 
 export const run: Command<'update-setup'> = async ({ config, signal, stdout }) => {
@@ -21,6 +22,8 @@ export const run: Command<'update-setup'> = async ({ config, signal, stdout }) =
   const notes: string[] = [];
   const steps = await updateSteps({ plan, system, note: (text) => notes.push(`${text}\n`), signal });
   stdout.write([plan.template, plan.config].map(describe).join(''));
+  const reset = await resetEffects(plan.template, signal);
+  stdout.write(reset.text);
   if (config['dry-run']) {
     showPlan(steps, stdout);
     return 0;

@@ -151,7 +151,7 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     SessionEndpoint      lets the PgBouncer for sessions follow the route, the pauses and the holds
  *     ReadOnlyEndpoint     points the PgBouncer for readers to the healthy standbys
  *     StandbyWatch         frees the readers of a standby whose host is silent
- *     PooledWatch          lists the pooled connections to PostgreSQL, and replaces those that pg_dump has changed
+ *     PooledWatch          lists the pooled connections to PostgreSQL, and the clients that need a session
  *     PoolKeeper           keeps all pools of a PgBouncer together at their limit
  *     QueueWatch           measures how long clients wait for their pools
  *     PathCheck            tries the servers of an endpoint for the health checks, if nothing else can tell
@@ -281,7 +281,12 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   });
   const pooled =
     parts.connections &&
-    new PooledWatch({ connections: parts.connections, isPaused: () => pauses.paused, log });
+    new PooledWatch({
+      connections: parts.connections,
+      readers: parts.endpoints?.readOnly?.connections,
+      isPaused: () => pauses.paused,
+      log,
+    });
   const keeperOf = (bouncer: Bouncer | undefined): readonly PoolKeeper[] =>
     bouncer?.poolReader === undefined
       ? []

@@ -44,6 +44,7 @@ export function endpointsOf(
     return {
       name,
       bouncer,
+      connections: bouncer.connections,
       config: new EndpointIni({ ...options, writerOf: (path) => staged?.add(path, [bouncer]) }),
     };
   };

@@ -132,7 +132,7 @@ export interface ProxyState {
   readonly backends?: ProxyBackends | undefined;
   /** For each endpoint, the worst queue that has been slow for a while. */
   readonly slowQueues?: readonly PoolQueue[] | undefined;
-  /** The dumps and restores that have recently used a pooled endpoint. */
+  /** The pooled clients that have recently needed a session. */
   readonly pooledTools?: readonly PooledTool[] | undefined;
   /** How many connections to PostgreSQL the present pools of the pooled PgBouncers can take. */
   readonly mostPooled?: number | undefined;

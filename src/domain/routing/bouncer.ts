@@ -51,7 +51,7 @@ export interface Bouncer {
   /** The socket path, which identifies this PgBouncer in messages. Example: `/var/run/postgresql/.s.PGSQL.6432`. */
   readonly name: string;
 
-  readonly connections?: { reconnect(database: undefined, signal: AbortSignal): Promise<void> };
+  readonly connections?: { reconnect(signal: AbortSignal): Promise<void> };
 
   readonly poolReader?: PoolReader;
 

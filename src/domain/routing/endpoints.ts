@@ -18,6 +18,7 @@ export interface Endpoint {
   readonly name: EndpointName;
   readonly bouncer: Bouncer;
   readonly config: EndpointConfig;
+  readonly connections?: ServerConnections;
 }
 
 /** One connection from PgBouncer to PostgreSQL. */
@@ -35,8 +36,8 @@ export interface ServerConnection {
 /** Shows and replaces the connections of a PgBouncer to PostgreSQL. The methods throw like those of `Bouncer`. */
 export interface ServerConnections {
   servers(signal: AbortSignal): Promise<readonly ServerConnection[]>;
-  /** Closes each connection as soon as its client releases it. Without `database`, this applies to all databases. */
-  reconnect(database: string | undefined, signal: AbortSignal): Promise<void>;
+  /** Closes each connection as soon as its client releases it. */
+  reconnect(signal: AbortSignal): Promise<void>;
 }
 
 /** The PgBouncer of the session endpoint. The methods must not be called concurrently. */

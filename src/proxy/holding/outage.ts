@@ -40,9 +40,7 @@ export class Outage implements Service {
 
   /** Without this, PgBouncer would tell new clients the old server_version. Call it right before the RESUME. */
   forgetServers(): Promise<void> {
-    return this.#onAll(
-      (bouncer, signal) => bouncer.connections?.reconnect(undefined, signal) ?? Promise.resolve(),
-    );
+    return this.#onAll((bouncer, signal) => bouncer.connections?.reconnect(signal) ?? Promise.resolve());
   }
 
   async run(signal: AbortSignal): Promise<void> {

@@ -22,6 +22,7 @@ import { withOptions } from './config-merge.js';
 import { POOL_LIMITS, whyNoPoolLimit } from './pool-limit.js';
 import { releasedTemplates } from './released-template.js';
 import { pooledConsole, reachableFileLimit } from './running-bouncer.js';
+import { RESET_SETTINGS, whyNoReset } from './session-reset.js';
 import { readSiteFile, type SiteFile } from './site-file.js';
 import { parseTemplate } from './template-entries.js';
 import { mergeTemplate, type Merged } from './template-merge.js';
@@ -96,6 +97,8 @@ async function planTemplate(
   const limit = Number(/^max_db_connections = (\d+)/m.exec(wanted)?.[1]);
   const unsafe = whyNoPoolLimit([own, ...included.values()], inUse, limit);
   if (unsafe !== undefined) for (const name of POOL_LIMITS) pinned.set(name, unsafe);
+  const undone = whyNoReset([own, ...included.values()]);
+  if (undone !== undefined) for (const name of RESET_SETTINGS) pinned.set(name, undone);
   const merged = mergeTemplate({ own, released, wanted, included, pinned });
   await inTemporaryFile(merged.text, check);
   return { ...merged, file };

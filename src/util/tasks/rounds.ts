@@ -86,7 +86,7 @@ export const superviseRounds = {
 
 /** `pgcm proxy`. It also probes the primary (probe-interval), and rehearses (`proxyPace`). */
 export const proxyRounds = {
-  /** One snapshot shows waiting clients, readers of standbys, and pools at their limit. Looks for pg_dump. */
+  /** One snapshot shows waiting clients, readers of standbys, and pools at their limit. Looks for clients that need a session. */
   pools: 1_000,
   /** Compares the session and read-only endpoints with the route. */
   endpoints: 1_000,

@@ -37,7 +37,7 @@ export class PgBouncerSessions implements SessionControl {
     const clients = await connections.clients(signal);
     this.#closing = new Set(clients.filter(({ isLinked }) => isLinked).map(({ id }) => id));
     await this.closeOutdated(signal);
-    await connections.reconnect(undefined, signal);
+    await connections.reconnect(signal);
     if (this.#closing.size > 0)
       await this.#bouncer.overrides.declare('closing-sessions', { pool_mode: 'transaction' }, signal);
   }

@@ -187,10 +187,13 @@ export const proxyState = new StoredRecord<ProxyState>(
         object({
           user: text(256, 'The role.'),
           database: text(256, 'The name of the database in PgBouncer.'),
-          application: text(256, 'The program, such as `pg_dump`.'),
+          application: text(
+            256,
+            'A program such as `pg_dump`, or `use 6433` for LISTEN or an advisory lock.',
+          ),
         }),
         10,
-        'The dumps and restores that have used a pooled endpoint in the last hour. Absent if there are none.',
+        'The pooled clients that have needed a session in the last hour. Absent if there are none.',
       ).optional(),
       most_pooled: count(
         'How many connections to PostgreSQL the present pools can take. Absent if that is unknown.',

@@ -1,6 +1,4 @@
-import { etcdRights, type KeyArea, type Rights } from '../../src/adapters/etcd/rights.js';
-import { keys } from '../../src/adapters/etcd/stores/keys.js';
-import { lockPrefix } from '../../src/adapters/etcd/stores/switchover/lock-key.js';
+import { etcdRights, keyOf, type KeyArea, type Rights } from '../../src/adapters/etcd/rights.js';
 import { replaceGenerated } from './markdown.js';
 
 /**
@@ -12,7 +10,7 @@ export function roleCommands(): string {
   return Object.entries<Rights>(etcdRights)
     .map(([role, rights]) => {
       const grants = Object.entries(rights).flatMap(([right, places]) =>
-        places.map((place) => `etcdctl role grant-permission pgcm-${role} ${right} ${keyOf(place)}\n`),
+        places.map((place) => `etcdctl role grant-permission pgcm-${role} ${right} ${argumentsFor(place)}\n`),
       );
       return `etcdctl role add pgcm-${role}\n${grants.join('')}`;
     })
@@ -20,8 +18,8 @@ export function roleCommands(): string {
 }
 
 /** The last arguments of etcdctl: a key, or `--prefix` and a key prefix. */
-function keyOf(place: KeyArea): string {
-  const key = place === 'route' ? '$MASTER' : place === 'lock' ? lockPrefix('$MASTER') : keys[place];
+function argumentsFor(place: KeyArea): string {
+  const key = keyOf(place, '$MASTER');
   return `${key.endsWith('/') ? '--prefix ' : ''}"$NAMESPACE${key}"`;
 }
 

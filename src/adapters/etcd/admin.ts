@@ -1,9 +1,7 @@
 import { describeError } from '../../domain/errors.js';
 import type { Etcd, EtcdCall } from './client/client.js';
 import { Keyspace } from './client/kv.js';
-import type { Right, Rights } from './rights.js';
-import { keys } from './stores/keys.js';
-import { lockPrefix } from './stores/switchover/lock-key.js';
+import type { Grant, Right } from './rights.js';
 
 /** A member of the etcd cluster. */
 export interface EtcdMember {
@@ -24,6 +22,11 @@ interface MemberAnswer {
   readonly isLearner: boolean;
 }
 
+interface PermissionAnswer {
+  readonly key: Buffer;
+  readonly permType: (typeof rightNames)[Right];
+}
+
 /**
  * The permission types, spelled as in the .proto file of the npm package etcd3. The spelling must be exact: gRPC
  * silently sends any unknown name as `Read`.
@@ -32,6 +35,9 @@ const rightNames = { read: 'Read', write: 'Write', readwrite: 'Readwrite' } as c
   Right,
   string
 >;
+
+/** A role whose name begins with this belongs to that user alone. */
+export const ownRolePrefix = (user: string): string => `${user}/`;
 
 /**
  * Manages etcd's members, users and roles. On failure, the methods throw a PgcmError with the code `unavailable`,
@@ -96,13 +102,23 @@ export class EtcdAdmin {
       what: `add the user ${name}`,
     };
     await this.#callIgnoring('user name already exists', user, signal);
-    const grant = auth('userGrantRole', { user: name, role });
-    await this.#etcd.call({ ...grant, what: `give the role ${role} to ${name}` }, signal);
+    await this.giveRole(name, role, signal);
   }
 
+  /** Does nothing if the user has been deleted meanwhile. */
+  async giveRole(user: string, role: string, signal: AbortSignal): Promise<void> {
+    const call = { ...auth('userGrantRole', { user, role }), what: `give the role ${role} to ${user}` };
+    await this.#callIgnoring('user name not found', call, signal);
+  }
+
+  /** Deletes the user, which revokes all its rights at once, and then its own roles. */
   async removeUser(name: string, signal: AbortSignal): Promise<void> {
     const call = { ...auth('userDelete', { name }), what: `delete the user ${name}` };
     await this.#callIgnoring('user name not found', call, signal);
+    for (const role of (await this.roles(signal)).filter((one) => one.startsWith(ownRolePrefix(name)))) {
+      const deletion = { ...auth('roleDelete', { role }), what: `delete the role ${role}` };
+      await this.#callIgnoring('role name not found', deletion, signal);
+    }
   }
 
   async hasUser(name: string, signal: AbortSignal): Promise<boolean> {
@@ -115,26 +131,26 @@ export class EtcdAdmin {
     return (await this.#etcd.call<{ users: readonly string[] }>(call, signal)).users;
   }
 
-  /** `masterKey` is the etcd key that holds the address of the primary (option etcd-postgres-master-key). */
-  async addRole(name: string, rights: Rights, masterKey: string, signal: AbortSignal): Promise<void> {
+  async roles(signal: AbortSignal): Promise<readonly string[]> {
+    const call = { ...auth('roleList'), what: 'list the roles' };
+    return (await this.#etcd.call<{ roles: readonly string[] }>(call, signal)).roles;
+  }
+
+  /** Creates the role if it is missing. A grant replaces the right that the role has on the same key, in one step. */
+  async addRole(name: string, grants: readonly Grant[], signal: AbortSignal): Promise<void> {
     const role = { ...auth('roleAdd', { name }), what: `add the role ${name}` };
     await this.#callIgnoring('role name already exists', role, signal);
-    for (const [right, places] of Object.entries(rights)) {
-      for (const place of places) {
-        const key = place === 'route' ? masterKey : place === 'lock' ? lockPrefix(masterKey) : keys[place];
-        const range = new Keyspace('').range(key.endsWith('/') ? { prefix: key } : { key });
-        const perm = { permType: rightNames[right as Right], ...range };
-        const grant = auth('roleGrantPermission', { name, perm });
-        await this.#etcd.call({ ...grant, what: `grant a permission to the role ${name}` }, signal);
-      }
+    for (const { right, key } of grants) {
+      const range = new Keyspace('').range(key.endsWith('/') ? { prefix: key } : { key });
+      const grant = auth('roleGrantPermission', { name, perm: { permType: rightNames[right], ...range } });
+      await this.#etcd.call({ ...grant, what: `grant a permission to the role ${name}` }, signal);
     }
   }
 
-  /** The keys and prefixes on which the role has some right. */
-  async keysOf(role: string, signal: AbortSignal): Promise<readonly string[]> {
+  async grantsOf(role: string, signal: AbortSignal): Promise<readonly Grant[]> {
     const call = { ...auth('roleGet', { role }), what: `look up the role ${role}` };
-    const { perm } = await this.#etcd.call<{ perm: readonly { key: Buffer }[] }>(call, signal);
-    return perm.map(({ key }) => key.toString());
+    const { perm } = await this.#etcd.call<{ perm: readonly PermissionAnswer[] }>(call, signal);
+    return perm.map(({ key, permType }) => ({ key: key.toString(), right: permType.toLowerCase() as Right }));
   }
 
   /** After this call, etcd accepts requests only from authenticated users. Create the etcd user `root` first. */

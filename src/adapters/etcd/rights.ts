@@ -1,4 +1,5 @@
-import type { keys } from './stores/keys.js';
+import { keys } from './stores/keys.js';
+import { lockPrefix } from './stores/switchover/lock-key.js';
 
 /**
  * A short name for a key or key prefix in etcd. `route` is the address of the primary, and `lock` is the failover lock.
@@ -48,11 +49,29 @@ export const etcdRights = {
   'show-uri': { read: ['route', 'topology'] },
 } as const satisfies Readonly<Record<string, Rights>>;
 
+/** A right on one key. A key that ends with a slash stands for all keys that begin with it. */
+export interface Grant {
+  readonly right: Right;
+  readonly key: string;
+}
+
+/** @param masterKey the option etcd-postgres-master-key */
+export function keyOf(place: KeyArea, masterKey: string): string {
+  return place === 'route' ? masterKey : place === 'lock' ? lockPrefix(masterKey) : keys[place];
+}
+
+/** All application hosts read what `pgcm proxy` and `pgcm status` need. */
+export const sharedGrants: readonly Grant[] = etcdRights.status.read.map((place) => ({
+  right: 'read',
+  key: keyOf(place, '/master'),
+}));
+
 /**
- * The rights of an application host, which runs `pgcm proxy` and `pgcm status`. Such a host cannot change the address
- * of the primary.
+ * All that an application host may write. The keys are exact, so `app1` gets nothing of `app10`. They also protect a
+ * lease: etcd lets a user revoke one, or attach a key to it, only with the right to write every key that it has.
+ * @param report the name under which `pgcm upkeep` reports
  */
-export const appHostRights: Rights = {
-  readwrite: ['proxies', 'proxiesSeen', 'upkeep'],
-  read: etcdRights.status.read.filter((place) => !['proxies', 'proxiesSeen', 'upkeep'].includes(place)),
-};
+export function ownGrants(proxyId: string, report: string): readonly Grant[] {
+  const own = [keys.proxies + proxyId, keys.proxiesSeen + proxyId, keys.upkeep + report];
+  return own.map((key) => ({ right: 'readwrite', key }));
+}

@@ -31,6 +31,8 @@ const etcdCopy = z.looseObject({
     .readonly(),
   /** The users of the application hosts. */
   apps: z.array(z.string()).readonly(),
+  /** The names of their own roles. Earlier releases omit them. */
+  roles: z.array(z.string()).readonly().optional(),
   /** The keys without a lease, in the order of their last changes. */
   keys: storedKeys,
 });
@@ -58,6 +60,7 @@ export async function copyEtcd(etcd: Etcd, signal: AbortSignal): Promise<EtcdCop
       .filter(({ name }) => name !== '')
       .map(({ name, clientUrls, isLearner }) => ({ name, clientUrls, isLearner })),
     apps: (await admin.users(signal)).filter(isAppIdentity),
+    roles: (await admin.roles(signal)).filter(isAppIdentity),
   };
 }
 

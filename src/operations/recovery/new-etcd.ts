@@ -1,5 +1,4 @@
 import type { Log } from '../../domain/log.js';
-import { EtcdAdmin } from '../../adapters/etcd/admin.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import type { KeyOperation } from '../../adapters/etcd/client/kv.js';
 import { keys } from '../../adapters/etcd/stores/keys.js';
@@ -7,7 +6,6 @@ import { editConfig } from '../../setup/programs/config-edit.js';
 import { clientUrl, etcdSettings, peerUrl, withEndpoints } from '../../setup/programs/configuration.js';
 import {
   answers,
-  APP_ROLE,
   createUsers,
   LOG_ADVICE,
   startEtcd,
@@ -16,12 +14,12 @@ import {
   withEtcd,
 } from '../../setup/programs/etcd.js';
 import { setOldMemberAside } from '../../setup/programs/etcd-members.js';
+import { restoreAppUsers } from '../../setup/programs/etcd-users.js';
 import type { Host } from '../../setup/host.js';
 import { places } from '../../setup/places.js';
 import { hostStore, isRemovedApp } from '../../setup/programs/roster.js';
 import { insist } from '../../setup/steps.js';
 import { worldReadable, type System } from '../../setup/system.js';
-import { inLanes } from '../../util/tasks/lanes.js';
 import type { StoredKeys } from './etcd-copy.js';
 import type { RecoveryPlan } from './plan.js';
 
@@ -90,5 +88,5 @@ export async function fillEtcd(
   const records = await hostStore(given).read(signal);
   await createUsers(etcd, signal);
   const apps = content.apps.filter((app) => !isRemovedApp(records, app));
-  await inLanes(apps, 16, signal, (app, on) => new EtcdAdmin(etcd).addUser(app, APP_ROLE, on));
+  await restoreAppUsers(given, apps, content.roles ?? [], signal);
 }

@@ -62,7 +62,14 @@ export const recoveryPlan = z.object({
   puts: storedKeys,
   deletions: z.array(z.string()).readonly(),
   /** The content of the new etcd. Absent if etcd stays. */
-  newEtcd: z.object({ token: z.string(), keys: storedKeys, apps: z.array(z.string()).readonly() }).optional(),
+  newEtcd: z
+    .object({
+      token: z.string(),
+      keys: storedKeys,
+      apps: z.array(z.string()).readonly(),
+      roles: z.array(z.string()).readonly().optional(),
+    })
+    .optional(),
   isStrict: z.boolean(),
 });
 
@@ -89,7 +96,12 @@ export interface RecoveryDecision {
   readonly data: { readonly system: string; readonly lineage: Lineage } & Pick<Entitlement, 'adoptions'>;
   /** Absent if etcd stays. */
   readonly replaced:
-    | { readonly cluster: string; readonly url: string; readonly apps: readonly string[] }
+    | {
+        readonly cluster: string;
+        readonly url: string;
+        readonly apps: readonly string[];
+        readonly roles?: readonly string[] | undefined;
+      }
     | undefined;
   /** The survivor has another sort order, and the administrator has confirmed the recovery in spite of that. */
   readonly sortsOtherwise: boolean;
@@ -128,7 +140,8 @@ export function planFor(decision: RecoveryDecision): Omit<RecoveryPlan, 'isStric
   const plan = { notice, lost: lost.map(({ name }) => name), puts, deletions };
   if (replaced === undefined) return plan;
   const token = `pgcm-${self.host}-${now.getTime()}`;
-  return { ...plan, newEtcd: { token, keys: all, apps: replaced.apps } };
+  const { apps, roles } = replaced;
+  return { ...plan, newEtcd: { token, keys: all, apps, ...(roles && { roles }) } };
 }
 
 /** Removes what would prevent the survivor's promotion. Undefined if nothing does. */

@@ -1,12 +1,9 @@
 import { advanced, awaited, stageOf, type CaChange } from '../../domain/operations/upkeep.js';
-import { EtcdAdmin } from '../../adapters/etcd/admin.js';
-import { appHostRights } from '../../adapters/etcd/rights.js';
 import { EtcdBackupStore } from '../../adapters/etcd/stores/operations/backup-store.js';
 import { EtcdCertificateStore } from '../../adapters/etcd/stores/hosts/certificate-store.js';
 import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
-import { keys } from '../../adapters/etcd/stores/keys.js';
 import { scrubHistory, scrubJournal } from '../../adapters/etcd/stores/scrub.js';
-import { APP_ROLE } from '../../setup/programs/etcd.js';
+import { completeAppUsers } from '../../setup/programs/etcd-users.js';
 import { repositoryKeys } from '../../setup/certificates/repository-keys.js';
 import { hostStore, readRoster, type EtcdAccess } from '../../setup/programs/roster.js';
 import type { ThisHost } from './this-host.js';
@@ -22,11 +19,7 @@ export async function allHosts(access: EtcdAccess, signal: AbortSignal): Promise
 /** What any database host does for the whole cluster. Several may do it at once. */
 export async function doClusterJobs(host: ThisHost, change: CaChange | undefined): Promise<void> {
   const { etcd, isExternalEtcd, say, signal } = host;
-  const admin = new EtcdAdmin(etcd);
-  const granted = isExternalEtcd ? [] : await admin.keysOf(APP_ROLE, signal);
-  // The role of an earlier release lacks this right. One that `pgcm init` is just creating gets it before the other.
-  if (!granted.includes(keys.upkeep) && granted.includes(keys.topology))
-    await admin.addRole(APP_ROLE, appHostRights, '/master', signal);
+  if (!isExternalEtcd) await completeAppUsers(host, signal);
   await new EtcdBackupStore(etcd, repositoryKeys).sealRepositories(signal);
   await scrubHistory(etcd, signal);
   await scrubJournal(etcd, signal);

@@ -1,15 +1,15 @@
 import { slotOf } from '../../domain/replication/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { HostEnrolment, HostRecords } from '../../domain/cluster/hosts.js';
-import { EtcdAdmin } from '../../adapters/etcd/admin.js';
 import { EtcdProxyRegistry } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
 import { announceAccessChange } from '../../adapters/etcd/stores/cluster/recovery-records.js';
-import { appIdentity, isNamed, nameIn } from './app-names.js';
-import { APP_ROLE, reading } from '../programs/etcd.js';
+import { appIdentity, isNamed, nameIn, reportName } from './app-names.js';
+import { reading } from '../programs/etcd.js';
+import { addAppUser } from '../programs/etcd-users.js';
 import { hostStore, isRemovedApp, readRoster, type EtcdAccess, type Roster } from '../programs/roster.js';
 
 /**
- * Records that a host belongs to the cluster, and gives an application host its user in etcd. A host may ask again,
+ * Records that a host belongs to the cluster, and gives an application host its user and its role in etcd. A host may ask again,
  * because it may have been interrupted.
  * @param hasUsedToken whether this host has been admitted with the same token before
  * @throws PgcmError `refused` if the name is taken, or if the host has been removed
@@ -26,7 +26,7 @@ export async function enrolHost(
   if (host.kind === 'database' || access.isExternalEtcd) return store.admit(host, check, signal);
   // The user in etcd is the only record. There may be thousands of application hosts, and every member reads the others.
   await check(await store.read(signal));
-  await new EtcdAdmin(access.etcd).addUser(appIdentity(host.name, host.key), APP_ROLE, signal);
+  await addAppUser(access.etcd, appIdentity(host.name, host.key), host.name, signal);
   await announceAccessChange(access.etcd, signal);
 }
 
@@ -62,11 +62,7 @@ async function requireWelcome(
       `${name} has already used this token, and was then removed or renamed. For a new token, run on a database host: pgcm token`,
     );
   }
-  // With an external etcd, only its proxy shows an application host that version 0.1.0 admitted.
-  const { etcd, isExternalEtcd, log } = access;
-  const proxies = isExternalEtcd ? await new EtcdProxyRegistry(etcd, reading, log).seen(signal) : [];
-  const other =
-    rivalOf(host, records, roster) ?? proxies.find(({ id }) => id.toLowerCase() === name.toLowerCase())?.id;
+  const other = rivalOf(host, records, roster) ?? (await rivalProxy(access, host, signal));
   if (other === undefined) return;
   const why =
     other === name
@@ -77,20 +73,42 @@ async function requireWelcome(
 }
 
 /**
+ * The host whose proxy has this name. On a database host, that need not be the member's name, and an application host
+ * would get the right to its keys. With an external etcd, only its proxy shows a host that version 0.1.0 admitted.
+ */
+async function rivalProxy(
+  { etcd, isExternalEtcd, log }: EtcdAccess,
+  { kind, name }: HostEnrolment,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  if (kind === 'database' && !isExternalEtcd) return undefined;
+  const seen = await new EtcdProxyRegistry(etcd, reading, log).seen(signal);
+  const rival = seen.find(({ id }) => id.toLowerCase() === name.toLowerCase());
+  return rival?.member ?? rival?.id;
+}
+
+/**
  * The name of a host that is in the way. No two names may differ only in case. Two database hosts also need different
  * replication slots.
  */
 function rivalOf(host: HostEnrolment, { admitted }: HostRecords, roster: Roster): string | undefined {
   const lower = host.name.toLowerCase();
+  // A long name is shortened in the key of its report, where it could meet another name.
+  const report = reportName(appIdentity(lower, host.key));
   // A machine may replace its own enrolment. Version 0.1.0 leaves it behind in `pgcm leave` and `pgcm remove`.
   const isOwn = ({ name, address }: HostEnrolment): boolean => name === host.name && address === host.address;
   const joining = admitted.filter(
     (one) => one.kind === 'database' && !(host.kind === 'database' && isOwn(one)),
   );
   const database = [...roster.databaseHosts, ...joining.map(({ name }) => name)].find((name) =>
-    host.kind === 'database' ? slotOf(name) === slotOf(host.name) : name.toLowerCase() === lower,
+    host.kind === 'database'
+      ? slotOf(name) === slotOf(host.name)
+      : [lower, report].includes(name.toLowerCase()),
   );
-  const app = roster.apps.find((identity) => isNamed(identity.toLowerCase(), lower));
+  const app = roster.apps.find((identity) => {
+    const other = identity.toLowerCase();
+    return isNamed(other, lower) || reportName(other) === report;
+  });
   return database ?? (app && (isNamed(app, host.name) ? host.name : nameIn(app)));
 }
 

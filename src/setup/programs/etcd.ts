@@ -1,7 +1,7 @@
 import { PgcmError } from '../../domain/errors.js';
 import { EtcdAdmin } from '../../adapters/etcd/admin.js';
 import { createEtcd, type Etcd } from '../../adapters/etcd/client/client.js';
-import { appHostRights } from '../../adapters/etcd/rights.js';
+import { sharedGrants } from '../../adapters/etcd/rights.js';
 import { DATABASE_HOST } from '../certificates/certificates.js';
 import { etcdSettings, peerUrl, type EtcdStart } from './configuration.js';
 import type { Host } from '../host.js';
@@ -14,7 +14,7 @@ import { keys } from '../../adapters/etcd/stores/keys.js';
 export const UNIT = 'pgcm-etcd';
 export const LOG_ADVICE = `Look at its log: journalctl --unit ${UNIT}`;
 
-/** The etcd role of application hosts. */
+/** The etcd role that all application hosts share. Each also has one of its own: see etcd-users.ts. */
 export const APP_ROLE = 'pgcm-app';
 
 /** The poll interval and the timeout for reads from etcd. */
@@ -112,13 +112,15 @@ export async function answers(etcd: Etcd, signal: AbortSignal): Promise<boolean>
   return true;
 }
 
-/**
- * Enables authentication in etcd: every client needs a certificate from this cluster's CA. Application hosts get only
- * the permissions that a proxy needs.
- */
+/** Enables authentication in etcd: every client needs a certificate from this cluster's CA. */
 export async function createUsers(etcd: Etcd, signal: AbortSignal): Promise<void> {
   const admin = new EtcdAdmin(etcd);
-  await admin.addRole(APP_ROLE, appHostRights, '/master', signal);
+  // A repeated `pgcm init` must not take a right away from hosts that have yet to get their own.
+  const granted = (await admin.roles(signal)).includes(APP_ROLE)
+    ? await admin.grantsOf(APP_ROLE, signal)
+    : [];
+  const missing = sharedGrants.filter(({ key }) => !granted.some((one) => one.key === key));
+  await admin.addRole(APP_ROLE, missing, signal);
   // etcd requires a user with the name root. Nobody can log in as root, because no certificate has this name.
   for (const user of ['root', DATABASE_HOST]) await admin.addUser(user, 'root', signal);
   await admin.enableAuthentication(signal);

@@ -8,6 +8,7 @@ import { Problem } from '../lib/problem.mjs';
 import { say, timed } from '../lib/say.mjs';
 import { prepare } from '../lib/setup.mjs';
 import { architectures, ownArchitecture } from './architectures.mjs';
+import { chooseEtcd } from './etcd.mjs';
 import { addControl, addDocuments, addProgram, addSystemFiles, setModes } from './files.mjs';
 import { chooseNode, nodeMirror } from './node.mjs';
 import { backport } from './pgbouncer/backport.mjs';
@@ -28,6 +29,9 @@ The package includes Node.js. If micromamba is installed, it downloads Node.js f
 gets the Node.js that runs this command. If that has no security support, the official release is downloaded instead,
 from nodejs.org or from the URL in PGCM_NODE_MIRROR. PGCM_NODE_MIRROR=off prevents that.
 
+It also includes the etcd of Debian unstable, which apt downloads and verifies. If that fails, it gets an earlier
+download. If there is none, the command warns, and the package cannot create a cluster with Debian 12's or 13's etcd.
+
 Also builds dist/pgbouncer_bpo12_ARCH.deb: Debian 13's newest PgBouncer, compiled for Debian 12, whose own PgBouncer
 cannot pool prepared statements. And dist/pgbouncer-newest_ARCH.deb: Debian unstable's, for Ubuntu 26.04, whose own
 PgBouncer is refused. These need apt and a Debian mirror, but no compiler and no root. If one fails, the
@@ -36,12 +40,12 @@ command says why, and its exit status is still 0.
   --arch ARCH     the architecture of the hosts (default: that of this machine). Any other one gets no PgBouncer
   --local-node    use the Node.js that runs this command, and download none
   --supported-node
-                  fail unless the package gets a Node.js with security support. The default is a warning
-  --no-pgbouncer  build only pgcm's package
+                  fail unless the package gets a Node.js with security support, and etcd. The default is a warning
+  --no-pgbouncer  build only pgcm's package, and look for no newer etcd than an earlier download
   --repository FOLDER
                   add the packages to the signed apt repository in FOLDER, or create it, and print its path. This looks
-                  for a newer Node.js, and fails without PgBouncer for Debian 12. With FILE.deb, it adds these files,
-                  and builds nothing
+                  for a newer Node.js, and fails without etcd, or PgBouncer for Debian 12. With FILE.deb, it adds
+                  these files, and builds nothing
   --key KEY       the fingerprint or name of the key that signs the repository, as in gpg --list-secret-keys
 `;
 
@@ -107,7 +111,7 @@ function pgbouncersForRepository({ architecture, withPgbouncer }) {
   return [buildPgbouncer(backport, architecture), tryPgbouncer(newest, architecture)].filter(Boolean);
 }
 
-async function buildPgcm({ architecture, isLocal, mustBeSupported, repository }) {
+async function buildPgcm({ architecture, isLocal, mustBeSupported, repository, withPgbouncer }) {
   prepare(false);
   const { version } = JSON.parse(readFileSync(inRepository('package.json'), 'utf8'));
   const cache = inRepository('dist', 'package');
@@ -129,7 +133,12 @@ async function buildPgcm({ architecture, isLocal, mustBeSupported, repository })
         mirror: nodeMirror(process.env),
       });
       say(`the package ${node.description}`);
-      buildIfChanged(deb, { architecture, version, cache, node, texts });
+      const etcd = chooseEtcd({
+        architecture,
+        looksForUpdate: looksForUpdate || withPgbouncer,
+        isRequired: looksForUpdate || mustBeSupported,
+      });
+      buildIfChanged(deb, { architecture, version, cache, node, etcd, texts });
     },
   );
   return deb;
@@ -189,13 +198,13 @@ function optionsOf(args) {
 }
 
 function buildIfChanged(deb, request) {
-  const { architecture, cache, node } = request;
+  const { architecture, cache, node, etcd } = request;
   const stamp = join(cache, `built-${architecture}`);
   const inputs = [
     ...sources.flatMap((folder) => filesBelow(inRepository(folder))),
     ...sourceFiles.map((file) => inRepository(file)),
   ];
-  const wanted = hashOf(inputs, node.description, node.builtAt?.toISOString() ?? '');
+  const wanted = hashOf(inputs, node.description, node.builtAt?.toISOString() ?? '', etcd.version ?? '');
   if (existsSync(deb) && existsSync(stamp) && readFileSync(stamp, 'utf8') === wanted) return;
   mkdirSync(cache, { recursive: true });
   rmSync(stamp, { force: true });
@@ -204,22 +213,33 @@ function buildIfChanged(deb, request) {
   giveToOwner(inRepository('dist'));
 }
 
-function build(deb, { architecture, cache, version: release, texts, node }) {
+function build(deb, { architecture, cache, version: release, texts, node, etcd }) {
   // The staging directory. It has the same layout as the installed package.
   const root = join(cache, architecture);
   rmSync(root, { recursive: true, force: true });
   const date = dateOfCheckout();
   const { id } = JSON.parse(readFileSync(inRepository('dist/pgcm/build.json'), 'utf8'));
-  const version = packageVersion(release, date, node, id);
+  const version = packageVersion(release, date, node, id, etcd.version);
   const { parts: partsOfNode, depends } = node.addTo(join(root, home));
-  const parts = [...partsOfNode, ...addProgram(join(root, home))];
+  const parts = [...partsOfNode, ...etcd.addTo(join(root, home)), ...addProgram(join(root, home))];
   addSystemFiles(root);
   addDocuments(root, { version, date, parts, texts });
-  addControl(root, { version, architecture, depends });
+  addControl(root, {
+    version,
+    architecture,
+    depends: withoutImplied([...depends, ...etcd.depends]),
+    recommends: etcd.recommends,
+  });
   setModes(root);
   // All files get the date of the checkout, which makes the build reproducible.
   const environment = { SOURCE_DATE_EPOCH: String(date.getTime() / 1000) };
   // lintian allows only xz and gzip. -z0 is the fastest level of xz. Higher levels save at most 6 MB, and take up to
   // six times as long.
   run('dpkg-deb', ['--root-owner-group', '-Zxz', '-z0', '--build', root, deb], environment);
+}
+
+/** Keeps only the highest demand on the C library. */
+function withoutImplied(depends) {
+  const minorOf = (one) => Number(/^libc6 \(>= 2\.(\d+)/.exec(one)?.[1]);
+  return [...new Set(depends)].filter((one) => !depends.some((other) => minorOf(other) > minorOf(one)));
 }

@@ -73,11 +73,18 @@ export function addDocuments(root, { version, date, parts, texts }) {
 }
 
 /** Adds the files for dpkg: the control file, the maintainer scripts and the checksums. */
-export function addControl(root, { version, architecture, depends }) {
+export function addControl(root, { version, architecture, depends, recommends }) {
   const files = filesBelow(root).filter((file) => lstatSync(file).isFile());
   const bytes = files.reduce((sum, file) => sum + statSync(file).size, 0);
   const size = String(Math.ceil(bytes / 1024));
-  const values = { version, architecture, depends: depends.join(', '), size, ...ownUnits() };
+  const values = {
+    version,
+    architecture,
+    depends: depends.join(', '),
+    recommends: recommends.map((name) => `, ${name}`).join(''),
+    size,
+    ...ownUnits(),
+  };
   for (const name of ['control', 'preinst', 'postinst', 'prerm', 'postrm', 'triggers']) {
     const text = templateOf(name).replace(/@(\w+)@/g, (_, key) => values[key]);
     write(join(root, 'DEBIAN', name), text);
@@ -134,5 +141,7 @@ export function setModes(folder) {
 }
 
 function isProgram(path) {
-  return /\/(bin\/(pgcm|node)|DEBIAN\/(pre|post)(inst|rm)|resource\.d\/pgcm\/postgresql)$/.test(path);
+  return /\/(bin\/(pgcm|node)|etcd\/etcd|DEBIAN\/(pre|post)(inst|rm)|resource\.d\/pgcm\/postgresql)$/.test(
+    path,
+  );
 }

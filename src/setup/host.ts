@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { hostname, networkInterfaces } from 'node:os';
 import { PgcmError } from '../domain/errors.js';
+import { etcdOfHost } from './programs/etcd-binary.js';
 import type { System } from './system.js';
 import { localVip } from './programs/virtual-address.js';
 
@@ -77,8 +78,7 @@ export async function installedPostgres(folder: string = '/usr/lib/postgresql'):
     .sort((a, b) => Number(b) - Number(a));
 }
 
-/** Returns the installed etcd version, such as `3.5`, or undefined if etcd is not installed. */
+/** Returns the minor version of this host's etcd, such as `3.5`, or undefined if it has none. */
 export async function installedEtcd(system: System): Promise<string | undefined> {
-  const text = await system.run('etcd', ['--version']).catch(() => '');
-  return /etcd Version: (\d+\.\d+)/.exec(text)?.[1];
+  return (await etcdOfHost(system))?.version.replace(/\.\d+$/, '');
 }

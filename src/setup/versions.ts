@@ -2,6 +2,7 @@ import { hostname } from 'node:os';
 import { describeFinding } from '../domain/checks/finding.js';
 import { versionProblems, type ProgramVersions, type VersionProblem } from '../domain/checks/versions.js';
 import { PgcmError } from '../domain/errors.js';
+import { etcdOfHost } from './programs/etcd-binary.js';
 import { programOf } from './programs/postmaster.js';
 import type { System } from './system.js';
 
@@ -27,7 +28,7 @@ export async function installedVersions(
   return {
     postgres: postgres === undefined ? undefined : await releaseOf(postgres),
     pgbouncer: bouncer === true ? await ask('/usr/sbin/pgbouncer', '--version') : undefined,
-    etcd: etcd === true ? await ask('etcd', '--version') : undefined,
+    etcd: etcd === true ? (await etcdOfHost(system))?.version : undefined,
     pgbackrest: postgres === undefined ? undefined : await ask('pgbackrest', 'version'),
   };
 }

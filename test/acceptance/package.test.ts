@@ -25,7 +25,10 @@ const lines = async (command: string): Promise<readonly string[]> =>
 
 it('apt installs pgcm and its dependencies without starting PostgreSQL or any pgcm service', async () => {
   await apt('install ./pgcm.deb');
-  await hosts.check(host, 'which psql pgbouncer etcd etcdctl');
+  await hosts.check(
+    host,
+    'which psql pgbouncer etcdctl && ! which etcd && /usr/lib/pgcm/etcd/etcd --version',
+  );
   assert.equal(await hosts.check(host, 'pg_lsclusters --no-header'), '');
   assert.deepEqual(await lines(`systemctl is-active ${services}`), ['inactive', 'inactive']);
   assert.deepEqual(await lines(`systemctl is-enabled ${services}`), ['disabled', 'disabled']);
@@ -84,6 +87,7 @@ async function processes(): Promise<{ postgres: string; pgcm: string }> {
 }
 
 it('an upgrade restarts the running pgcm services, but not PostgreSQL', async () => {
+  await apt('install etcd-server');
   await hosts.check(host, 'bash -s', { input: startDatabase });
   const before = await processes();
   await hosts.copy(await newerPackage(), host, '/root/newer.deb');

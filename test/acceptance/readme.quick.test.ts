@@ -6,6 +6,7 @@ import { bootReadmeHosts, readmeHosts, tokensIn, type ReadmeHost } from '../../p
 import { packageFile } from '../../src/util/files/package-root.js';
 import { commandsOf } from '../support/manual.js';
 import { primaryOf, sql, switchOver, untilWell, Writers } from './installed-cluster.js';
+import { ETCDCTL, etcdVersion, PACKAGED } from './installed-etcd.js';
 
 /** The installation commands in the README, such as `pg01$ apt install ./pgcm.deb && pgcm init`. */
 const commands = [...readFileSync(packageFile('README.md'), 'utf8').matchAll(/^ {4}(\w+)\$ (.+)$/gm)].map(
@@ -46,6 +47,24 @@ describe("the README's installation on Debian hosts", () => {
     await hosts.check('app1', `dpkg --compare-versions '${version}' ge 1.21`);
     const isDebian12 = (await hosts.check('app1', 'cat /etc/debian_version')).startsWith('12.');
     assert.equal(version.includes('~bpo12'), isDebian12, version);
+  });
+
+  it("runs the etcd of pgcm's package, which keeps an application host to its own keys", async () => {
+    assert.equal(await etcdVersion(hosts, 'pg02'), await etcdVersion(hosts, 'pg02', PACKAGED));
+    assert.equal((await hosts.run('app1', 'command -v etcd || pidof etcd')).stdout, '');
+    const fields = await hosts.check('app1', `${ETCDCTL} get /pgcm/proxies/pg02 --write-out=fields`);
+    const lease = BigInt(/"Lease" : (\d+)/.exec(fields)?.[1] ?? assert.fail(fields)).toString(16);
+    // Debian's own etcd grants some of these.
+    for (const request of [
+      'del /pgcm/proxies/pg02',
+      `put /pgcm/upkeep/app1 '' --lease=${lease}`,
+      `lease revoke ${lease}`,
+      `lease keep-alive --once ${lease}`,
+      'compaction 1',
+    ]) {
+      const { stdout, stderr } = await hosts.run('app1', `${ETCDCTL} ${request}`);
+      assert.match(stderr, /permission denied/, `${request}: ${stdout}${stderr}`);
+    }
   });
 
   it('moves its primary while an application writes, without an error or a lost row', async () => {

@@ -5,7 +5,10 @@ import { EtcdAdmin } from '../../src/adapters/etcd/admin.js';
 import type { Etcd } from '../../src/adapters/etcd/client/client.js';
 import { newAuthority, type Authority } from '../../src/setup/certificates/certificates.js';
 import { clientUrl } from '../../src/setup/programs/configuration.js';
-import { createUsers, startFirstMember, withEtcd } from '../../src/setup/programs/etcd.js';
+import { APP_ROLE, createUsers, startFirstMember, withEtcd } from '../../src/setup/programs/etcd.js';
+import { etcdOfHost } from '../../src/setup/programs/etcd-binary.js';
+import { upgradeEtcd } from '../../src/setup/programs/etcd-upgrade.js';
+import { confineAppUsers } from '../../src/setup/programs/etcd-users.js';
 import { joinEtcd, survivalNote } from '../../src/setup/programs/etcd-members.js';
 import { signOwnCertificate } from '../../src/setup/certificates/identity.js';
 import { removeHost } from '../../src/setup/leave/remove.js';
@@ -87,6 +90,24 @@ describe('database hosts join a real etcd', () => {
     assert.deepEqual(await members(), ['pg01', 'pg02 learns']);
   });
 
+  it('a host whose newest etcd is too far ahead joins with its other one', async () => {
+    await remove('pg02');
+    second.installEtcd('#!/bin/sh\necho "etcd Version: 3.9.0"\n');
+    assert.equal(await join(second), true);
+    assert.deepEqual(await members(), ['pg01', 'pg02 learns']);
+    const outcome = await onEtcd((etcd) => upgradeEtcd(etcd, second.options));
+    assert.match(outcome ?? '', /stays at .* 3\.9\.0 is more than one minor version ahead/);
+    assert.notEqual((await etcdOfHost(second))?.version, '3.9.0');
+  });
+
+  it('refuses a host that has no fitting etcd, before the learner gets a vote', async () => {
+    const ahead = await newHost('ahead');
+    ahead.lacksSystemEtcd = true;
+    ahead.installEtcd('#!/bin/sh\necho "etcd Version: 3.9.0"\n');
+    await refused(join(ahead), /cannot add ahead to etcd: etcd 3\.9\.0 is more than one minor version ahead/);
+    assert.deepEqual(await members(), ['pg01', 'pg02 learns']);
+  });
+
   it('does not let a learner vote that is down, because etcd would lose its quorum', async () => {
     await second.killEtcd();
     await refused(join(await newHost('early')), /etcd on pg02 .* does not answer.*pgcm remove pg02/);
@@ -108,6 +129,21 @@ describe('database hosts join a real etcd', () => {
     assert.equal(await join(late), false);
     assert.deepEqual(await members(), ['pg01', 'pg02', 'pg03']);
     assert.equal(await note(), 'The cluster survives the loss of any one host.');
+  });
+
+  it('a long series of changes to the rights fails no write on any member', async () => {
+    const done = new AbortController();
+    const write = (one: LoopbackHost): Promise<void> =>
+      withEtcd([clientUrl(one.host.address)], one.options, async (etcd) => {
+        const put = { compare: [], then: [{ put: `/${one.host.name}`, value: '' }] };
+        while (!done.signal.aborted) await etcd.repeatableTxn(put, forever);
+      });
+    await onEtcd(async (etcd) => {
+      for (let number = 0; number < 30; number++)
+        await new EtcdAdmin(etcd).addUser(`pgcm-app-app${number}`, APP_ROLE, forever);
+    });
+    const confine = onEtcd((etcd) => confineAppUsers({ etcd, log: new FakeLog() }, forever));
+    await Promise.all([write(first), write(second), confine.finally(() => done.abort())]);
   });
 
   it('a member starts again with its data, but not without', async () => {

@@ -1,11 +1,12 @@
 import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { Host } from '../../src/setup/host.js';
 import type { InitOptions } from '../../src/setup/init/init-options.js';
 import { places } from '../../src/setup/places.js';
+import { PACKAGED_ETCD } from '../../src/setup/programs/etcd-binary.js';
 import { System, type Access, type SystemRunOptions } from '../../src/setup/system.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { FakeLog } from '../fakes/log.js';
@@ -21,6 +22,7 @@ export class LoopbackHost extends System {
   #etcd: ChildProcess | undefined;
   /** Runs instead of the next start of etcd. */
   insteadOfStart: (() => Promise<void>) | undefined;
+  lacksSystemEtcd = false;
 
   constructor(name: string, address: string) {
     super(forever);
@@ -33,7 +35,14 @@ export class LoopbackHost extends System {
 
   /** Where a file of this host really is. */
   path(path: string): string {
-    return /^\/(etc|var|run)\//.test(path) ? join(this.#root, path) : path;
+    return /^\/(etc|var|run|usr\/lib\/pgcm)\//.test(path) ? join(this.#root, path) : path;
+  }
+
+  /** Installs a package of pgcm that has this script as its etcd. */
+  installEtcd(script: string): void {
+    const target = this.path(PACKAGED_ETCD);
+    mkdirSync(dirname(target), { recursive: true });
+    writeFileSync(target, script, { mode: 0o755 });
   }
 
   override read(path: string): Promise<string | undefined> {
@@ -58,9 +67,10 @@ export class LoopbackHost extends System {
 
   override async run(program: string, args: readonly string[], options?: SystemRunOptions): Promise<string> {
     if (program === 'systemctl' && args.includes('disable')) await this.killEtcd();
+    if (program === '/usr/bin/etcd' && this.lacksSystemEtcd) throw new Error('not installed');
     if (program === 'systemctl' || program === 'chown') return '';
     return super.run(
-      program,
+      this.path(program),
       args.map((arg) => this.path(arg)),
       options,
     );
@@ -83,7 +93,14 @@ export class LoopbackHost extends System {
         this.path(value).replace('0.0.0.0', this.host.address),
       ],
     );
-    const env = { PATH: process.env['PATH'], ...Object.fromEntries(settings) };
+    const [, path = ''] = /^Environment=PATH=(.*)$/m.exec(unit) ?? [];
+    const env = {
+      PATH: path
+        .split(':')
+        .map((one) => this.path(one))
+        .join(':'),
+      ...Object.fromEntries(settings),
+    };
     const [, condition = ''] = /^ExecCondition=\/bin\/sh -c '([^']*)'/m.exec(unit) ?? [];
     const script = condition.replaceAll('$$', '$').replace(places.etcdIsNew, this.path(places.etcdIsNew));
     if (spawnSync('sh', ['-c', script], { env }).status !== 0) return;

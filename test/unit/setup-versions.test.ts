@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { it } from 'node:test';
 import { withVersionTable } from '../../scripts/docs/versions.js';
-import { postgresFault, versionFindings } from '../../src/domain/checks/versions.js';
+import { etcdConflict, postgresFault, versionFindings } from '../../src/domain/checks/versions.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { installedPostgres } from '../../src/setup/host.js';
 import { wantedPostgres } from '../../src/setup/init/postgres-version.js';
@@ -12,7 +12,7 @@ import { installedVersions, requireVersions } from '../../src/setup/versions.js'
 
 function host(etcd: string, bouncer: string, backrest: string | undefined) {
   const said: Record<string, string | undefined> = {
-    etcd: `etcd Version: ${etcd}\nGo Version: go1.19.8`,
+    '/usr/bin/etcd': `etcd Version: ${etcd}\nGo Version: go1.19.8`,
     '/usr/sbin/pgbouncer': `PgBouncer ${bouncer}\nlibevent 2.1.12-stable`,
     pgbackrest: backrest && `pgBackRest ${backrest}`,
   };
@@ -24,10 +24,49 @@ function host(etcd: string, bouncer: string, backrest: string | undefined) {
 
 const all = (postgres: string) => ({ etcd: true, bouncer: true, postgres });
 
-it('the versions of Debian 12 and 13, and of Ubuntu 24.04, are accepted', async () => {
-  await requireVersions(host('3.4.23', '1.18.0', '2.45'), all('15'));
-  await requireVersions(host('3.5.16', '1.24.1', '2.55.1'), all('17'));
-  await requireVersions(host('3.4.30', '1.22.0', '2.50'), all('16'));
+it("the versions of Debian 12 and 13, and of Ubuntu 24.04, are accepted with pgcm's etcd", async () => {
+  await requireVersions(host('3.5.30', '1.18.0', '2.45'), all('15'));
+  await requireVersions(host('3.5.30', '1.24.1', '2.55.1'), all('17'));
+  await requireVersions(host('3.5.30', '1.22.0', '2.50'), all('16'));
+});
+
+it('an etcd whose access control does not hold begins no cluster, but can enter one', async () => {
+  for (const version of ['3.4.23', '3.4.30', '3.5.16', '3.5.29', '3.6.10']) {
+    const programs = host(version, '1.26.0', '2.60.0');
+    await assert.rejects(requireVersions(programs, all('18')), /known bypasses.*pgcm\.deb/);
+    assert.match(await requireVersions(programs, all('18'), 'existing'), /^Warning: .*pgcm update-setup/);
+  }
+  for (const version of ['3.5.30', '3.5.32', '3.6.13', '3.7.0'])
+    assert.match(await requireVersions(host(version, '1.26.0', '2.60.0'), all('18')), /^Note: .* watch/);
+});
+
+it("a member's etcd counts, and not a newer one that the package has brought", async () => {
+  const etcdOf = async (files: Readonly<Record<string, string>>, isMember: boolean) => {
+    const run = (program: string): Promise<string> =>
+      (program === 'test' ? isMember : program in files)
+        ? Promise.resolve(`etcd Version: ${files[program]}`)
+        : Promise.reject(new Error('not found'));
+    return (await installedVersions({ run }, { etcd: true })).etcd;
+  };
+  const installed = { '/usr/bin/etcd': '3.4.23', '/usr/lib/pgcm/etcd/etcd': '3.6.14' };
+  assert.equal(await etcdOf(installed, false), '3.6.14');
+  assert.equal(await etcdOf(installed, true), '3.4.23');
+  assert.equal(await etcdOf({ ...installed, '/usr/lib/pgcm/etcd-in-use/etcd': '3.5.30' }, true), '3.5.30');
+});
+
+it("a member follows etcd's rules for upgrades", () => {
+  const beside = (version: string, ...others: readonly string[]): string =>
+    etcdConflict(
+      version,
+      others.map((one, at) => ({ name: `pg0${at + 1}`, version: one })),
+    ) ?? 'fits';
+  assert.equal(beside('3.5.30', '3.4.23'), 'fits');
+  assert.equal(beside('3.4.23', '3.5.30', '3.4.30'), 'fits');
+  assert.equal(beside('3.5.16', '3.5.30'), 'fits');
+  assert.equal(beside('3.6.14', '3.5.26', '3.6.1'), 'fits');
+  assert.match(beside('3.4.23', '3.5.30'), /older than etcd 3\.5\.30 on pg01/);
+  assert.match(beside('3.6.14', '3.5.30', '3.4.23'), /more than one minor version .* on pg02/);
+  assert.match(beside('3.6.14', '3.5.30', '3.5.25'), /needs 3\.5\.26 .* on pg02/);
 });
 
 it('all programs that are too old are named at once', async () => {
@@ -42,7 +81,7 @@ it('pgBackRest must know the version of PostgreSQL, unless it is not installed',
     requireVersions(host('3.4.23', '1.18.0', '2.45'), all('17')),
     /cannot back up PostgreSQL 17/,
   );
-  await requireVersions(host('3.4.23', '1.18.0', undefined), all('17'));
+  await requireVersions(host('3.5.33', '1.18.0', undefined), all('17'));
 });
 
 it('a program that the host will not use may have any version', async () => {
@@ -50,7 +89,7 @@ it('a program that the host will not use may have any version', async () => {
 });
 
 it('a bad version is refused, an untested one gets a note, and a tested one nothing', async () => {
-  const withBouncer = (version: string) => requireVersions(host('3.5.30', version, '2.60.0'), all('18'));
+  const withBouncer = (version: string) => requireVersions(host('3.5.33', version, '2.60.0'), all('18'));
   for (const version of ['1.25.1', '1.25.2'])
     await assert.rejects(withBouncer(version), /lock a role out.*install PgBouncer 1\.26 or later/);
   for (const version of ['1.25.0', '1.180.0', '2.0'])
@@ -61,20 +100,20 @@ it('a bad version is refused, an untested one gets a note, and a tested one noth
 it('each refusal names a command', async () => {
   await assert.rejects(
     requireVersions(host('3.3.25', '1.16.1', '2.37'), all('14')),
-    /apt install pgbouncer.*apt install etcd-server.*apt install pgbackrest/,
+    /apt install pgbouncer.*apt install \.\/pgcm\.deb.*apt install pgbackrest/,
   );
 });
 
 it('an existing cluster accepts PgBouncer 1.25.1 with a warning, but not one that cannot work', async () => {
   const enter = (version: string) =>
-    requireVersions(host('3.5.16', version, '2.60.0'), all('18'), 'existing');
+    requireVersions(host('3.5.33', version, '2.60.0'), all('18'), 'existing');
   assert.match(await enter('1.25.1'), /^Warning: PgBouncer 1\.25\.1 can lock a role out.*apt install/);
   await assert.rejects(enter('1.16.1'), /cannot spread readers/);
 });
 
 it('the bugs and limits of a pgBackRest that earlier releases accepted are named, and not refused', async () => {
   const check = (version: string, postgres: string) =>
-    requireVersions(host('3.5.16', '1.26.0', version), all(postgres));
+    requireVersions(host('3.5.33', '1.26.0', version), all(postgres));
   assert.match(await check('2.58.0', '19'), /^Warning: .* cannot back up PostgreSQL 19/);
   for (const version of ['2.58.0', '2.59.0']) assert.match(await check(version, '18'), /^Note: .* can hang/);
   assert.match(await check('2.59.1', '19'), /^Note: pgcm is not tested/);

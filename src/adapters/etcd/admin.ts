@@ -67,6 +67,21 @@ export class EtcdAdmin {
     return (await this.#etcd.call<{ header: { cluster_id: string } }>(call, signal)).header.cluster_id;
   }
 
+  /** The version of the member that answers, and its ID. */
+  async version(signal: AbortSignal): Promise<{ readonly id: string; readonly version: string }> {
+    const call = {
+      service: 'Maintenance',
+      method: 'status',
+      request: {},
+      what: 'ask for the version',
+    } as const;
+    const { header, version } = await this.#etcd.call<{ header: { member_id: string }; version: string }>(
+      call,
+      signal,
+    );
+    return { id: header.member_id, version };
+  }
+
   async voters(signal: AbortSignal): Promise<number> {
     return (await this.members(signal)).filter(({ isLearner }) => !isLearner).length;
   }

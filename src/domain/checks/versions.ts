@@ -36,6 +36,9 @@ export type ProgramKey = (typeof programKeys)[number];
 /** The programs that a host has and uses. For PostgreSQL, this is the installed release of the cluster's major version, or that alone. */
 export type ProgramVersions = { readonly [key in ProgramKey]?: string | undefined };
 
+const SWITCH_ETCD =
+  'In a running cluster, then run on each such host: pgcm update-setup. Finally, run once: pgcm restart --pending';
+
 const backsUp = (postgres: string, fixed: string, severity: VersionSeverity): BadVersions => ({
   fixed,
   postgres,
@@ -50,6 +53,22 @@ const skipsStandby = (major: number, minor: number): BadVersions => ({
   severity: 'refused',
   why: 'has a bug that can lose commits just after a start',
   update: `Run: apt update && apt install postgresql-${major}`,
+});
+
+/** GHSA-q8m4-xhhv-38mg, GHSA-rfx7-8w68-q57q and GHSA-x35m-3gp4-4fh5. Debian 12 and 13 have patched none of them. */
+const bypassed = (range: Pick<BadVersions, 'from' | 'fixed'>): BadVersions => ({
+  ...range,
+  severity: 'refused in a new cluster',
+  why: 'has known bypasses of its access control',
+});
+
+/** GHSA-xg4h-6gfc-h4m8. An application host may read all other keys anyway. */
+const watchesTooMuch = (from: string, fixed: string): BadVersions => ({
+  from,
+  fixed,
+  severity: 'note',
+  why: 'lets an application host watch the keys with the encrypted secrets',
+  update: `pgcm's package has it once Debian unstable does. Or install etcd's own release as /usr/bin/etcd. ${SWITCH_ETCD}`,
 });
 
 /** For the setup, `pgcm status` and docs/install.md. test/acceptance/newest.test.ts tries the newest of each. */
@@ -79,6 +98,11 @@ export const versionTable: Readonly<Record<ProgramKey, ProgramRow>> = {
     bad: [
       { fixed: '3.4', why: 'cannot add a member without risking its majority', severity: 'refused' },
       { from: '3.5.0', fixed: '3.5.3', why: 'can lose writes in a crash', severity: 'refused' },
+      bypassed({ fixed: '3.5.30' }),
+      bypassed({ from: '3.6.0', fixed: '3.6.11' }),
+      watchesTooMuch('3.5.30', '3.5.33'),
+      watchesTooMuch('3.6.11', '3.6.14'),
+      watchesTooMuch('3.7.0', '3.7.1'),
     ],
   },
   pgbackrest: {
@@ -107,6 +131,28 @@ export function numberOf(version: string): number {
   return major * 1_000 + minor + patch / 1_000;
 }
 
+export interface RunningEtcd {
+  /** The host. */
+  readonly name: string;
+  readonly version: string;
+}
+
+/**
+ * etcd's rules for upgrades. They hold for a member that joins, and for one that restarts with another version.
+ * @returns why this version of etcd must not start beside these members, or undefined if it may
+ */
+export function etcdConflict(version: string, members: readonly RunningEtcd[]): string | undefined {
+  const [oldest] = [...members].sort((one, other) => numberOf(one.version) - numberOf(other.version));
+  if (oldest === undefined) return undefined;
+  const ahead = Math.floor(numberOf(version)) - Math.floor(numberOf(oldest.version));
+  const other = `etcd ${oldest.version} on ${oldest.name}`;
+  if (ahead < 0) return `etcd ${version} is older than ${other}`;
+  if (ahead > 1) return `etcd ${version} is more than one minor version ahead of ${other}`;
+  if (numberOf(version) >= numberOf('3.6') && numberOf(oldest.version) < numberOf('3.5.26'))
+    return `etcd ${version} needs 3.5.26 or later on all members, and finds ${other}`;
+  return undefined;
+}
+
 /** The package postgresql-common has this script, which adds the PostgreSQL project's apt repository. */
 const ADD_REPOSITORY = '/usr/share/postgresql-common/pgdg/apt.postgresql.org.sh';
 
@@ -120,7 +166,7 @@ export const howToUpdate: Readonly<Record<ProgramKey, string>> = {
     'Copy dist/pgbouncer-newest_*.deb from `npm run package` to the host as pgbouncer.deb, and run: ' +
     'apt install pgbouncer --with-source ./pgbouncer.deb -o Dpkg::Options::=--force-confold. ' +
     `On Debian 12 or Ubuntu 22.04, first run: ${ADD_REPOSITORY}`,
-  etcd: 'It comes with the operating system, so upgrade that first (Ubuntu: do-release-upgrade). Then run: apt install etcd-server etcd-client',
+  etcd: `Build pgcm's package with access to a Debian mirror, so that it contains etcd, and run: apt install ./pgcm.deb. ${SWITCH_ETCD}`,
   pgbackrest: `Run: ${ADD_REPOSITORY} && apt install pgbackrest`,
 };
 

@@ -13,6 +13,7 @@ import {
   UNIT,
   withEtcd,
 } from '../../setup/programs/etcd.js';
+import { chooseFirstEtcd } from '../../setup/programs/etcd-binary.js';
 import { setOldMemberAside } from '../../setup/programs/etcd-members.js';
 import { restoreAppUsers } from '../../setup/programs/etcd-users.js';
 import type { Host } from '../../setup/host.js';
@@ -51,6 +52,7 @@ export async function replaceEtcd(given: Given, plan: RecoveryPlan, content: New
   if ((await system.read(places.etcdSettings)) !== open) {
     await setOldMemberAside(system);
     await stopDebiansEtcd(system);
+    await chooseFirstEtcd(system);
     await system.write(
       places.etcdSettings,
       etcdSettings({ ...start, state: 'new', isPrivate: true }),

@@ -2,6 +2,7 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { extraEndpoints, pooledEndpoint } from '../../setup/programs/endpoints.js';
 import { LOG_ADVICE, UNIT as ETCD_UNIT } from '../../setup/programs/etcd.js';
+import { awaitsRestart } from '../../setup/programs/etcd-binary.js';
 import { insist } from '../../setup/steps.js';
 import { UNIT_RESTART, type System } from '../../setup/system.js';
 import { runsReplacedCode } from '../../util/files/mapped-files.js';
@@ -40,7 +41,9 @@ export async function mainProcesses(system: Pick<System, 'run'>): Promise<Readon
 /** The running units whose program or libraries an update has replaced. */
 export async function oldUnits(system: Pick<System, 'run'>): Promise<readonly string[]> {
   const pids = [...(await mainProcesses(system)).values()];
-  const areOld = await Promise.all(pids.map(async (pid) => pid > 0 && runsReplacedCode(pid)));
+  const isOld = async (pid: number, at: number): Promise<boolean> =>
+    pid > 0 && ((await runsReplacedCode(pid)) || (UNITS[at] === ETCD_UNIT && (await awaitsRestart(pid))));
+  const areOld = await Promise.all(pids.map(isOld));
   return UNITS.filter((_, at) => areOld[at] === true);
 }
 

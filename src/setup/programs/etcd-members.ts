@@ -7,6 +7,7 @@ import { Lease } from '../../adapters/etcd/client/lease.js';
 import { announceAccessChange } from '../../adapters/etcd/stores/cluster/recovery-records.js';
 import { etcdSettings, peerUrl } from './configuration.js';
 import { killEtcd, LOG_ADVICE, silentEndpoints, startEtcd, UNIT, withEtcd } from './etcd.js';
+import { chooseEtcdBeside } from './etcd-upgrade.js';
 import type { Host } from '../host.js';
 import type { InitOptions } from '../init/init-options.js';
 import { places, ports } from '../places.js';
@@ -109,6 +110,7 @@ async function takeSeat(admin: EtcdAdmin, given: InitOptions): Promise<readonly 
       await admin.remove(abandoned, signal);
       return false;
     }
+    if (members.length < TARGET_MEMBERS) await chooseEtcdBeside(members, given);
     // etcd accepts only one learner, so the existing one must vote before this host can be added. If etcd is full, that
     // learner belongs to a join that was interrupted just before this step.
     await letLearnerVote(members, given);

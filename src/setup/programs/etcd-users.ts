@@ -7,6 +7,8 @@ import { EtcdProxyRegistry } from '../../adapters/etcd/stores/cluster/proxy-regi
 import { announceAccessChange } from '../../adapters/etcd/stores/cluster/recovery-records.js';
 import { ID } from '../../adapters/etcd/stores/json-record.js';
 import { inLanes } from '../../util/tasks/lanes.js';
+import { monotonic } from '../../util/time/clock.js';
+import { sleep } from '../../util/time/deadline.js';
 import { isAppIdentity, isNamed, nameIn, reportName } from '../join/app-names.js';
 import { APP_ROLE, reading } from './etcd.js';
 
@@ -80,8 +82,11 @@ async function giveOwnRoles(
   if (chosen.length === 0) return false;
   const proxyIdsOf = await findProxyIds(access, apps, roles, signal);
   for (const identity of chosen) {
+    const began = monotonic();
     for (const id of proxyIdsOf(identity))
       await admin.giveRole(identity, await addOwnRole(admin, identity, id, signal), signal);
+    // etcd refuses a write that a change of rights overtakes. An unbroken series would starve the daemons.
+    await sleep(monotonic() - began, signal);
   }
   return true;
 }

@@ -4,6 +4,7 @@ import { createEtcd, type Etcd } from '../../adapters/etcd/client/client.js';
 import { sharedGrants } from '../../adapters/etcd/rights.js';
 import { DATABASE_HOST } from '../certificates/certificates.js';
 import { etcdSettings, peerUrl, type EtcdStart } from './configuration.js';
+import { chooseFirstEtcd } from './etcd-binary.js';
 import type { Host } from '../host.js';
 import type { InitOptions } from '../init/init-options.js';
 import { places } from '../places.js';
@@ -94,6 +95,7 @@ export async function startFirstMember(
   signal: AbortSignal,
 ): Promise<void> {
   const start: EtcdStart = { host, members: [`${host.name}=${peerUrl(host.address)}`], state: 'new' };
+  await chooseFirstEtcd(system);
   const known = await system.read(places.etcdSettings);
   if (known === undefined) await system.write(places.etcdSettings, etcdSettings(start), worldReadable);
   const isNew = known === undefined || known === etcdSettings(start);

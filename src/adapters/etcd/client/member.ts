@@ -4,6 +4,7 @@ import { AuthClient, type ICallable, type IRangeResponse, type IResponseHeader }
 import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { describeLimit, spanOf } from '../../../util/time/limits.js';
 import type { EtcdEndpoint } from './endpoint.js';
+import { monotonic } from '../../../util/time/clock.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import type { ClusterGate } from './replaced.js';
 import { channelOptions, serviceClient, type KeepAlive, type ServiceName } from './rpc.js';
@@ -176,7 +177,7 @@ export class EtcdConnection {
       if (this.#options.auth === undefined) {
         // No etcd-user is set, so etcd identifies us by the client certificate. The error below only means that an
         // administrator changed etcd's users during the call. The certificate is still valid, so retry the call.
-        if (error.message.includes('revision of auth store is old')) return await call(metadata);
+        if (isOutdated(error)) return await untilRightsRest(limits, () => call(metadata));
         throw new MemberFailure(
           'refused',
           this.url,
@@ -344,4 +345,18 @@ function exchange<T>(
       (error) => settle(() => reject(memberFailure(url, error))),
     );
   });
+}
+
+const isOutdated = (error: unknown): boolean =>
+  error instanceof MemberFailure && error.message.includes('revision of auth store is old');
+
+/** Giving a host its rights takes several changes in a row, and etcd refuses each call that one of them overtakes. */
+async function untilRightsRest<T>({ timeout }: Limits, call: () => Promise<T>): Promise<T> {
+  for (const end = monotonic() + timeout; ;) {
+    try {
+      return await call();
+    } catch (error) {
+      if (!isOutdated(error) || monotonic() >= end) throw error;
+    }
+  }
 }

@@ -36,10 +36,7 @@ describe('from Debian 12 to Debian 13, host by host, while clients write', () =>
       patient,
     );
     await hosts.reboot(host);
-    assert.match(
-      await hosts.check(host, 'cat /etc/debian_version; etcd --version'),
-      /^13\.[^]*etcd Version: 3\.5/,
-    );
+    assert.match(await hosts.check(host, 'cat /etc/debian_version'), /^13\./);
   }
 
   before(async () => {
@@ -94,7 +91,7 @@ describe('from Debian 12 to Debian 13, host by host, while clients write', () =>
     await untilWell(hosts, 'app1');
   });
 
-  it('the last host follows, and so does etcd', async () => {
+  it('the last host follows, and etcd stays healthy', async () => {
     await upgrade('pg01');
     assert.doesNotMatch(await untilWell(hosts, 'app1'), /sorts text|before an update/);
     const tls = '--cacert /etc/pgcm/tls/ca.crt --cert /etc/pgcm/tls/host.crt --key /etc/pgcm/tls/host.key';

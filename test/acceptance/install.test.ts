@@ -357,6 +357,7 @@ runuser -u postgres -- psql -Xc '\\sf pgcm.clients' |
 
 /** Makes Debian's default etcd service reachable from other hosts. */
 const ownEtcd = `
+apt-get install --yes etcd-server </dev/null
 printf '%s\\n' ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 ETCD_ADVERTISE_CLIENT_URLS=http://10.0.0.1:2379 >>/etc/default/etcd
 systemctl restart etcd
 `;

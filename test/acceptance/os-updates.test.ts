@@ -109,8 +109,10 @@ describe('updates of the operating system, on hosts that an earlier release has 
     let writers = await startWriters();
     const libraries =
       "--reinstall $(dpkg-query -Wf '${Package} ' libpq5 pgbouncer) --with-source ./pgbouncer.deb";
+    // This is what a package of pgcm with a patch release of etcd does.
+    await onAll(databaseHosts, 'cd /usr/lib/pgcm && cp --remove-destination etcd/etcd etcd-in-use/etcd');
     await Promise.all([
-      onAll(databaseHosts, `${APT} install ${libraries} etcd-server ${file}`),
+      onAll(databaseHosts, `${APT} install ${libraries} ${file}`),
       onAll(['app1'], `${APT} install ${libraries}`),
     ]);
     assert.deepEqual(await servers(), before);

@@ -67,7 +67,7 @@ export class LoopbackHost extends System {
 
   override async run(program: string, args: readonly string[], options?: SystemRunOptions): Promise<string> {
     if (program === 'systemctl' && args.includes('disable')) await this.killEtcd();
-    if (program === '/usr/bin/etcd' && this.lacksSystemEtcd) throw new Error('not installed');
+    if (program.endsWith('/bin/etcd') && this.lacksSystemEtcd) throw new Error('not installed');
     if (program === 'systemctl' || program === 'chown') return '';
     return super.run(
       this.path(program),

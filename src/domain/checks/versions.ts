@@ -68,7 +68,7 @@ const watchesTooMuch = (from: string, fixed: string): BadVersions => ({
   fixed,
   severity: 'note',
   why: 'lets an application host watch the keys with the encrypted secrets',
-  update: `pgcm's package has it once Debian unstable does. Or install etcd's own release as /usr/bin/etcd. ${SWITCH_ETCD}`,
+  update: `pgcm's package has it once Debian unstable does. Or install etcd's own release as /usr/local/bin/etcd. ${SWITCH_ETCD}`,
 });
 
 /** For the setup, `pgcm status` and docs/install.md. test/acceptance/newest.test.ts tries the newest of each. */

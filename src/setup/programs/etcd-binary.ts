@@ -1,17 +1,17 @@
-import { access, readlink } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { access, readFile, readlink } from 'node:fs/promises';
 import { numberOf } from '../../domain/checks/versions.js';
 import { places } from '../places.js';
 import type { System } from '../system.js';
 
 /*
- * pgcm-etcd.service runs IN_USE if that exists, and otherwise the system's etcd. IN_USE is a hard link to the file from
- * pgcm's package. dpkg replaces only its own name of that file, so no update or downgrade of the package changes the
- * minor version that starts on a member's data. package/postinst applies patch releases.
+ * pgcm-etcd.service runs IN_USE if that exists, and otherwise the system's etcd. IN_USE is a copy, so no update or
+ * downgrade of pgcm's package changes the minor version that starts on a member's data. package/postinst applies patch
+ * releases.
  */
 
 export const PACKAGED_ETCD = '/usr/lib/pgcm/etcd/etcd';
 const IN_USE = '/usr/lib/pgcm/etcd-in-use/etcd';
+const OF_SITE = '/usr/local/bin/etcd';
 const OF_SYSTEM = '/usr/bin/etcd';
 
 type Runner = Pick<System, 'run'>;
@@ -30,7 +30,9 @@ async function binaryAt(system: Runner, path: string): Promise<EtcdBinary | unde
 
 /** The newest comes first. Of two with one version, pgcm's does. */
 export async function etcdBinaries(system: Runner): Promise<readonly EtcdBinary[]> {
-  const found = await Promise.all([IN_USE, PACKAGED_ETCD, OF_SYSTEM].map((path) => binaryAt(system, path)));
+  const found = await Promise.all(
+    [IN_USE, PACKAGED_ETCD, OF_SITE, OF_SYSTEM].map((path) => binaryAt(system, path)),
+  );
   return found
     .flatMap((one) => one ?? [])
     .sort((one, other) => numberOf(other.version) - numberOf(one.version));
@@ -51,17 +53,8 @@ export async function etcdOfHost(system: Runner): Promise<EtcdBinary | undefined
 
 /** Takes effect at the next start of etcd. */
 export async function useEtcd(system: System, { path }: EtcdBinary): Promise<void> {
-  if (path === IN_USE) return;
-  const folder = dirname(IN_USE);
-  if (path === OF_SYSTEM) {
-    await system.removeFile(IN_USE);
-  } else {
-    await system.run('install', ['--directory', '--mode=755', folder]);
-    await system.run('ln', ['--force', path, `${IN_USE}.new`]);
-    await system.run('mv', [`${IN_USE}.new`, IN_USE]);
-  }
-  // After a power loss, an older etcd could not open the data of the newer one.
-  await system.succeeds('sync', [folder, dirname(folder)]);
+  if (path === OF_SYSTEM) await system.removeFile(IN_USE);
+  else await system.write(IN_USE, await readFile(path), { owner: 'root:root', mode: 0o755 });
 }
 
 /** For the first member of a new etcd. A host that had a member keeps its version, which the other hosts can join. */

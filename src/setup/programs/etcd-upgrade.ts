@@ -64,7 +64,7 @@ export async function upgradeEtcd(etcd: Etcd, given: Access): Promise<string | u
     return `${stays}, because etcd on ${silent.join(', ')} does not tell its version. Run there: systemctl start ${UNIT}. Then run this command again`;
   const fitting = newer.find(({ version }) => etcdConflict(version, running) === undefined);
   if (fitting === undefined)
-    return `${stays}, because ${etcdConflict(newest.version, running)}. Install a release in between as /usr/bin/etcd on each member, and run: pgcm update-setup; pgcm restart --pending`;
+    return `${stays}, because ${etcdConflict(newest.version, running)}. Install a release in between as /usr/local/bin/etcd on each member, and run: pgcm update-setup; pgcm restart --pending`;
   await useEtcd(system, fitting);
   return `etcd on this host goes from ${present} to ${fitting.version} at its next start. When all hosts are updated, run: pgcm restart --pending`;
 }

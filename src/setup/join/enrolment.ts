@@ -9,8 +9,8 @@ import { addAppUser } from '../programs/etcd-users.js';
 import { hostStore, isRemovedApp, readRoster, type EtcdAccess, type Roster } from '../programs/roster.js';
 
 /**
- * Records that a host belongs to the cluster, and gives an application host its user and its role in etcd. A host may ask again,
- * because it may have been interrupted.
+ * Records that a host belongs to the cluster, and gives an application host its user and its role in etcd. A host may
+ * ask again, because it may have been interrupted.
  * @param hasUsedToken whether this host has been admitted with the same token before
  * @throws PgcmError `refused` if the name is taken, or if the host has been removed
  */

@@ -54,7 +54,8 @@ export async function etcdOfHost(system: Runner): Promise<EtcdBinary | undefined
 /** Takes effect at the next start of etcd. */
 export async function useEtcd(system: System, { path }: EtcdBinary): Promise<void> {
   if (path === OF_SYSTEM) await system.removeFile(IN_USE);
-  else await system.write(IN_USE, await readFile(path), { owner: 'root:root', mode: 0o755 });
+  else if (path !== IN_USE)
+    await system.write(IN_USE, await readFile(path), { owner: 'root:root', mode: 0o755 });
 }
 
 /** For the first member of a new etcd. A host that had a member keeps its version, which the other hosts can join. */

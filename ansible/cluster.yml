@@ -57,14 +57,13 @@
 
     - name: Install the programs of a database host
       ansible.builtin.apt:
-        name:
-          ["postgresql{{ '-' ~ major if major else '' }}", etcd-server, etcd-client, pgbackrest, bubblewrap]
+        name: ["postgresql{{ '-' ~ major if major else '' }}", etcd-client, pgbackrest, bubblewrap]
         install_recommends: true
       when: not pgcm_joined.stat.exists and 'pgcm_database' in group_names
 
     - name: Install the programs of a witness
       ansible.builtin.apt:
-        name: [etcd-server, etcd-client]
+        name: [etcd-client]
       when: not pgcm_joined.stat.exists and 'pgcm_witness' in group_names
 
     - name: Let apt update the key of the repository

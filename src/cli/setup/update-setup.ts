@@ -3,6 +3,7 @@ import { hasCode } from '../../domain/errors.js';
 import { readSecrets } from '../../setup/certificates/cluster-secrets.js';
 import { md5Warning } from '../../setup/init/md5-roles.js';
 import { places } from '../../setup/places.js';
+import { etcdUpdateSteps } from '../../setup/programs/etcd-steps.js';
 import { runSteps } from '../../setup/steps.js';
 import { System } from '../../setup/system.js';
 import { planUpdate, type FileUpdate } from '../../setup/update/plan.js';
@@ -11,16 +12,20 @@ import type { Command } from '../context.js';
 import { resetEffects } from '../status/session-clients.js';
 import { howToConnect, requireRoot, showPlan } from './setup.js';
 
-export const run: Command<'update-setup'> = async ({ config, signal, stdout }) => {
+export const run: Command<'update-setup'> = async ({ config, log, signal, stdout }) => {
   requireRoot('update-setup');
   const system = new System(signal);
+  const notes: string[] = [];
+  const note = (text: string): void => void notes.push(`${text}\n`);
+  const ofEtcd = await etcdUpdateSteps({ system, log, note, signal });
   if (await system.exists(places.witness)) {
-    stdout.write(`${hostname()} is a witness, and is up to date.\n`);
+    if (config['dry-run']) showPlan(ofEtcd, stdout);
+    else await runSteps(ofEtcd, stdout);
+    if (!config['dry-run']) stdout.write(`${notes.join('')}${hostname()} is a witness, and is up to date.\n`);
     return 0;
   }
   const plan = await planUpdate(system, signal);
-  const notes: string[] = [];
-  const steps = await updateSteps({ plan, system, note: (text) => notes.push(`${text}\n`), signal });
+  const steps = [...(await updateSteps({ plan, system, note, signal })), ...ofEtcd];
   stdout.write([plan.template, plan.config].map(describe).join(''));
   const reset = await resetEffects(plan.template, signal);
   stdout.write(reset.text);

@@ -5,9 +5,10 @@ import { readAuthority } from '../../setup/certificates/identity.js';
 import { places } from '../../setup/places.js';
 import { System } from '../../setup/system.js';
 import { Tokens } from '../../setup/join/tokens.js';
-import type { Command } from '../context.js';
+import type { Command, CommandContext } from '../context.js';
 import { invite, tokenResult, wantsJson } from './results.js';
 import { joinFlags, newToken, requireRoot, thisHost } from './setup.js';
+import { whyNotServable } from '../../domain/cluster/host-logins.js';
 
 /**
  * Creates a token for `pgcm join`. When root runs this command, it prints the complete `pgcm join` command line.
@@ -18,13 +19,14 @@ export const run: Command<'token'> = async (context) => {
   const { config, signal, stdout } = context;
   const { app, hosts } = config;
   const kind = app ? 'app' : 'database';
+  const serves = servedBy(context);
   const system = new System(signal);
   if (getuid?.() === 0) {
     const { address } = await thisHost(config);
     await followVersion(system);
     const invitation = await invite(
       { kind, via: address, hosts },
-      (flags) => newToken(system, flags),
+      (flags) => newToken(system, [...flags, ...(serves ?? []).map((role) => `--roles=${role}`)]),
       // A script that reads the text adds these options itself, and could not give them twice.
       stdout.isTerminal || wantsJson(context) ? await joinFlags(signal) : '',
     );
@@ -39,6 +41,20 @@ export const run: Command<'token'> = async (context) => {
       'this host is not a database host of a cluster. Run this command on a database host',
     );
   }
-  stdout.write(`${await new Tokens(places.tokens).create(authority.cert, { kind, hosts }, Date.now())}\n`);
+  const token = await new Tokens(places.tokens).create(authority.cert, { kind, hosts, serves }, Date.now());
+  stdout.write(`${token}\n`);
   return 0;
 };
+
+/** Undefined without the option. An empty one, as from an unset variable, must not mean all ordinary roles. */
+function servedBy({ config: { app, roles }, flags }: CommandContext<'token'>): readonly string[] | undefined {
+  if (roles.length === 0 && flags?.has('roles') !== true) return undefined;
+  if (!app)
+    throw new PgcmError(
+      'usage',
+      '--roles needs --app. For a database host, run after its join: pgcm roles HOST ROLE...',
+    );
+  const wrong = roles.length === 0 ? 'name at least one role' : whyNotServable(roles);
+  if (wrong !== undefined) throw new PgcmError('usage', `--roles: ${wrong}`);
+  return roles;
+}

@@ -10,7 +10,7 @@ const password = z.string().regex(/^[0-9a-f]{48}$/);
 
 /**
  * The settings and passwords that the hosts of a cluster share. A new database host receives all of them during `pgcm
- * join`. An application host gets only `passwords.proxy` and `passwords.app`.
+ * join`. An application host gets at most `passwords.app`.
  */
 export const clusterSecrets = z.looseObject({
   /** The major version of PostgreSQL. */
@@ -50,7 +50,7 @@ export const clusterSecrets = z.looseObject({
   passwords: z.looseObject({
     /** The password of the role `replicator`. Members connect to each other with this role. */
     standby: password,
-    /** The password of the role `pgcm_proxy`. `pgcm proxy` probes the primary with this role. */
+    /** The password of `pgcm_proxy`, in a cluster of release 0.6.0 or earlier, until each host has its own role. */
     proxy: password,
     /** The password of the role `app`. Applications connect with this role. */
     app: password,

@@ -61,7 +61,7 @@ function peerChain(host: string, signal: AbortSignal): Promise<readonly string[]
  * @throws PgcmError with the code `refused` if the host rejects the request
  */
 export async function ask<T>(
-  { host, path }: { readonly host: string; readonly path: '/join' | '/renew' },
+  { host, path }: { readonly host: string; readonly path: '/join' | '/renew' | '/login' },
   body: object,
   answer: z.ZodType<T>,
   identity: Identity,

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { clusterSecrets } from '../certificates/cluster-secrets.js';
+import { scramHashText } from '../../adapters/etcd/stores/hosts/login-store.js';
 
 const pem = z.string().max(10_000).startsWith('-----BEGIN ');
 const name = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/);
@@ -8,6 +9,9 @@ const version = z.string().regex(/^[\d.]+$/);
 const endpoints = z.array(z.string().regex(/^https:\/\/[\d.]+:\d+$/)).readonly();
 /** The option `etcd-namespace` of the cluster. Earlier releases omit it. */
 const namespace = z.string().max(1_000).optional();
+
+/** Release 0.6.0 and earlier omit this, and need the shared login of PostgreSQL. */
+const takesOwnRole = z.boolean().optional();
 
 /** The request that a new host sends to `/join`. */
 export const joinRequest = z.discriminatedUnion('kind', [
@@ -24,8 +28,16 @@ export const joinRequest = z.discriminatedUnion('kind', [
     wantsTree: z.boolean().optional(),
     /** A witness runs only etcd. As a member of etcd, it has the rights of a database host. */
     isWitness: z.boolean().optional(),
+    takesOwnRole,
   }),
-  z.object({ kind: z.literal('app'), id: z.string(), secret: z.string(), name, publicKey: pem }),
+  z.object({
+    kind: z.literal('app'),
+    id: z.string(),
+    secret: z.string(),
+    name,
+    publicKey: pem,
+    takesOwnRole,
+  }),
 ]);
 
 export type JoinRequest = z.infer<typeof joinRequest>;
@@ -78,7 +90,8 @@ export const appAnswer = z.object({
   certificate: pem,
   /** The port of PostgreSQL. */
   port: z.number().int(),
-  passwords: clusterSecrets.shape.passwords.omit({ standby: true }),
+  /** `app` only if the host serves that role. `proxy` only from release 0.6.0 or earlier. */
+  passwords: clusterSecrets.shape.passwords.omit({ standby: true }).partial(),
   replicaFallback: clusterSecrets.shape.replicaFallback,
   delayPackets: clusterSecrets.shape.delayPackets,
   endpoints,
@@ -94,6 +107,12 @@ export type AppAnswer = z.infer<typeof appAnswer>;
 export const renewRequest = z.object({ publicKey: pem });
 
 export const renewAnswer = z.object({ certificate: pem, endpoints });
+
+/** An application host sends this request to `/login`, with its certificate. The answer is the record of its role. */
+export const loginRequest = z.object({
+  hash: scramHashText.optional(),
+  state: z.enum(['own', 'left']).optional(),
+});
 
 export const refusal = z.object({ error: z.string().max(2_000) });
 

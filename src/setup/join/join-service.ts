@@ -14,6 +14,7 @@ import { plainFiles, readConfigTree } from './join-files.js';
 import {
   joinRequest,
   jsonIn,
+  loginRequest,
   renewRequest,
   type AppAnswer,
   type ConfigTree,
@@ -26,6 +27,9 @@ import { howToUpdate, IF_APT_LACKS_POSTGRES, numberOf } from '../../domain/check
 import { EtcdCoordinationStore } from '../../adapters/etcd/stores/cluster/coordination-store.js';
 import { reading } from '../programs/etcd.js';
 import { jobInWay, jobsIn } from '../../domain/operations/jobs.js';
+import { EtcdLoginStore } from '../../adapters/etcd/stores/hosts/login-store.js';
+import { isServed } from '../../domain/cluster/host-logins.js';
+import { grantWish, setServed, type LoginOwner, type LoginWish } from '../roles/logins.js';
 
 export interface JoinServiceOptions extends EtcdAccess {
   readonly authority: Authority;
@@ -101,8 +105,10 @@ async function answer(
       return admit(options, parse(joinRequest, body), addressOf(request), signal);
     case 'POST /renew':
       return renew(options, request, parse(renewRequest, body).publicKey, signal);
+    case 'POST /login':
+      return changeLogin(options, request, parse(loginRequest, body), signal);
     default:
-      throw new PgcmError('forbidden', 'the join service accepts only POST /join and POST /renew');
+      throw new PgcmError('forbidden', 'the join service accepts only POST to /join, /renew and /login');
   }
 }
 
@@ -115,7 +121,9 @@ async function admit(
   const { authority, secrets, tokens, namespace } = options;
   const { kind, name, publicKey } = request;
   let tree: ConfigTree = { entries: [], elsewhere: [] };
-  await tokens.use(request, { kind, publicKey }, Date.now(), async (hasUsedToken) => {
+  const asApp = (): LoginOwner => ({ kind: 'app', identity: appIdentity(name, keyHash(publicKey)) });
+  await tokens.use(request, { kind, publicKey }, Date.now(), async (hasUsedToken, serves) => {
+    await requireOwnRole(options, request, signal);
     const known = await new EtcdCoordinationStore(options.etcd, reading, options.log).read(signal);
     const other = jobInWay({ kind: kind === 'app' ? 'app-join' : 'join' }, jobsIn(known));
     if (other !== undefined)
@@ -125,6 +133,8 @@ async function admit(
       if (request.isWitness !== true) tree = await readConfigTree(secrets.place, signal);
     }
     await enrolHost(options, { kind, name, key: keyHash(publicKey), address }, hasUsedToken, signal);
+    // The host gets its certificate only afterwards. A repeated request must not undo a later change of its list.
+    if (serves !== undefined && !hasUsedToken) await setServed(options, asApp(), serves, signal);
   });
   const endpoints = await endpointsOf(options, signal);
   const text = `${name} joins as ${kind === 'app' ? 'an application host' : 'a database host'}`;
@@ -141,13 +151,13 @@ async function admit(
     };
     return { text, body };
   }
-  const { proxy, app } = secrets.passwords;
-  const subject = { commonName: appIdentity(name, keyHash(publicKey)), addresses: [] };
+  const { serves } = await grantWish(options, asApp(), {}, signal);
+  const subject = { commonName: asApp().identity, addresses: [] };
   const certificate = await sign(authority, publicKey, subject, signal);
   const body: AppAnswer = {
     authority: authority.cert,
     certificate,
-    passwords: { proxy, app },
+    passwords: isServed(serves, 'app', false) ? { app: secrets.passwords.app } : {},
     port: secrets.place.port,
     replicaFallback: secrets.replicaFallback,
     delayPackets: secrets.delayPackets,
@@ -155,6 +165,23 @@ async function admit(
     namespace,
   };
   return { text, body };
+}
+
+/** No application host gets the shared password any more. A database host has it, and can use it while it works. */
+async function requireOwnRole(
+  { etcd }: EtcdAccess,
+  request: JoinRequest,
+  signal: AbortSignal,
+): Promise<void> {
+  if (request.takesOwnRole === true) return;
+  const mayShare =
+    request.kind === 'database' &&
+    (request.isWitness === true || !(await new EtcdLoginStore(etcd).isSharedClosed(signal)));
+  if (mayShare) return;
+  throw new PgcmError(
+    'refused',
+    `${request.name} cannot join, because its release of pgcm cannot log in to PostgreSQL with a role of its own. Update pgcm on ${request.name}`,
+  );
 }
 
 /**
@@ -189,13 +216,15 @@ function requireVersions(
   );
 }
 
-/** Gives an application host a new certificate, unless an administrator has removed the host from the cluster. */
-async function renew(
-  options: JoinServiceOptions,
+/**
+ * The common name of the application host that has sent this request.
+ * @throws PgcmError `forbidden` for any other sender, and for a host that an administrator has removed
+ */
+async function senderOf(
+  options: EtcdAccess,
   { socket }: IncomingMessage,
-  publicKey: string,
   signal: AbortSignal,
-): Promise<Answer> {
+): Promise<string> {
   const isKnown = socket instanceof TLSSocket && socket.authorized;
   const commonName = isKnown ? [socket.getPeerCertificate().subject.CN].flat()[0] : undefined;
   const isMember = async (name: string): Promise<boolean> =>
@@ -207,6 +236,27 @@ async function renew(
       'this host does not belong to the cluster. To join again, run pgcm leave, and then pgcm join',
     );
   }
+  return commonName;
+}
+
+async function changeLogin(
+  options: JoinServiceOptions,
+  request: IncomingMessage,
+  wish: LoginWish,
+  signal: AbortSignal,
+): Promise<Answer> {
+  const identity = await senderOf(options, request, signal);
+  const login = await grantWish(options, { kind: 'app', identity }, wish, signal);
+  return { text: `${identity} has asked about its role ${login.role}`, body: login };
+}
+
+async function renew(
+  options: JoinServiceOptions,
+  request: IncomingMessage,
+  publicKey: string,
+  signal: AbortSignal,
+): Promise<Answer> {
+  const commonName = await senderOf(options, request, signal);
   const certificate = await sign(options.authority, publicKey, { commonName, addresses: [] }, signal);
   const endpoints = await endpointsOf(options, signal);
   return { text: `${commonName} has a new certificate`, body: { certificate, endpoints } };

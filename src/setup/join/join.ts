@@ -30,7 +30,7 @@ import { KEPT_SETTINGS } from '../takeover/certificate.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { SEGMENT_NAME } from '../../adapters/postgres/wal/wal-segment.js';
 import { namesIn } from '../../adapters/postgres/disk/layout.js';
-import type { ClusterSecrets } from '../certificates/cluster-secrets.js';
+import { newPassword, type ClusterSecrets } from '../certificates/cluster-secrets.js';
 import { isSettled } from '../init/correction.js';
 import {
   isPortInUse,
@@ -39,6 +39,9 @@ import {
   requireFitPath,
   USUAL_PORT,
 } from '../programs/data-place.js';
+import { appLogin, memberLogin } from '../roles/own-login.js';
+import { takeOwnRole, takeSharedLogin } from '../roles/own-role.js';
+import { asProxy } from '../roles/primary-login.js';
 
 export interface JoinOptions extends InitOptions {
   /** The existing database host that receives the join request: `pg01` in `pgcm join pg01`. */
@@ -50,6 +53,8 @@ export interface JoinOptions extends InitOptions {
   readonly keepsCertificate?: () => Promise<boolean>;
 }
 
+const SHARED_LOGIN = `The hosts of this cluster share one login in PostgreSQL. When all have this release, run on each: pgcm update-setup\n`;
+
 export async function askToJoin<T extends Pick<DatabaseAnswer, 'endpoints' | 'namespace'>>(
   { via, token, host, system, signal, externalEtcd }: JoinOptions,
   request: object,
@@ -59,7 +64,7 @@ export async function askToJoin<T extends Pick<DatabaseAnswer, 'endpoints' | 'na
   await openOwnFolders(system);
   const publicKey = publicKeyOf(await ownKey(system));
   const { id, secret } = token;
-  const body = { ...request, id, secret, name: host.name, publicKey };
+  const body = { ...request, id, secret, name: host.name, publicKey, takesOwnRole: true };
   const joined = await ask({ host: via, path: '/join' }, body, answer, { ca }, signal);
   const [needsOwn, hasOwn] = [joined.endpoints.length === 0, externalEtcd !== undefined];
   if (needsOwn && externalEtcd !== undefined)
@@ -181,6 +186,10 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
     {
       what: 'start PgBouncer',
       run: async () => {
+        await asProxy(joined().endpoints, given, async (proxy) => {
+          if (await takeSharedLogin(proxy, joined().secrets.passwords.proxy)) note(SHARED_LOGIN);
+          else await takeOwnRole(proxy, memberLogin(proxy, host.name));
+        });
         await startBouncer(system, 'database', joined().secrets.place.port, signal, given.listen);
         await waitForProxy(joined().endpoints, given);
         const isExternalEtcd = externalEtcd !== undefined;
@@ -226,6 +235,7 @@ async function markEarlierData(system: System, dataDirectory: string): Promise<v
 export function appSteps(given: JoinOptions): readonly Step[] {
   const { via, host, system, signal, externalEtcd } = given;
   let port = 0;
+  let isShared = false;
   let endpoints: readonly string[] = [];
   return [
     {
@@ -235,8 +245,10 @@ export function appSteps(given: JoinOptions): readonly Step[] {
         ({ port, endpoints } = answer);
         await system.write(places.ca, answer.authority, worldReadable);
         await system.write(places.cert, answer.certificate, worldReadable);
-        await system.write(places.proxyPassword, `${answer.passwords.proxy}\n`, groupReadable);
-        await writeAppPassfile(system, answer.passwords);
+        const { proxy: shared, app } = answer.passwords;
+        isShared = shared !== undefined;
+        await system.create(places.proxyPassword, `${shared ?? newPassword()}\n`, groupReadable);
+        if (app !== undefined) await writeAppPassfile(system, { app });
         const etcd = externalEtcd?.settings ?? etcdAccess(answer.endpoints);
         await system.create(places.config, appHostConfig(host, port, etcd, answer), worldReadable);
       },
@@ -244,6 +256,7 @@ export function appSteps(given: JoinOptions): readonly Step[] {
     {
       what: 'start PgBouncer',
       run: async () => {
+        if (!isShared) await asProxy(endpoints, given, (proxy) => takeOwnRole(proxy, appLogin(proxy)));
         await startBouncer(system, 'app', port, signal, given.listen);
         await waitForProxy(endpoints, given);
         await system.enable('pgcm-renew.timer');

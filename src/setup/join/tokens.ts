@@ -35,7 +35,8 @@ export interface Applicant {
   readonly publicKey: string;
 }
 
-type Admit = (hasUsedToken: boolean) => Promise<void>;
+/** @param serves the roles that the token lets a host serve, if it names any */
+type Admit = (hasUsedToken: boolean, serves: readonly string[] | undefined) => Promise<void>;
 
 /** A host stores this data for each token that it creates. */
 const stored = z.looseObject({
@@ -46,6 +47,8 @@ const stored = z.looseObject({
   until: z.number(),
   /** How many hosts may join. */
   hosts: z.number(),
+  /** The roles that these hosts may serve. Without it, the ordinary ones. */
+  serves: z.array(z.string()).readonly().optional(),
   /** The public key hashes of all hosts that have joined. A host that retries `pgcm join` is counted only once. */
   joined: z.array(z.string()),
 });
@@ -100,7 +103,7 @@ export class Tokens {
   /** Creates a token, and returns it as a string. `authority` is the cluster's CA certificate. */
   async create(
     authority: string,
-    { kind, hosts }: Pick<Stored, 'kind' | 'hosts'>,
+    { kind, hosts, serves }: Pick<Stored, 'kind' | 'hosts' | 'serves'>,
     now: number,
   ): Promise<string> {
     await this.#removeExpired(now);
@@ -112,6 +115,7 @@ export class Tokens {
       hash: hashOf(secret.toString('hex')),
       kind,
       hosts,
+      serves,
       until: now + TOKEN_LIFETIME,
       joined: [],
     };
@@ -153,11 +157,11 @@ export class Tokens {
     if (token.kind === 'app' && kind === 'database')
       throw forbidden('this token is only for application hosts');
     const key = hashOf(publicKey);
-    if (token.joined.includes(key)) return admit(true);
+    if (token.joined.includes(key)) return admit(true, token.serves);
     if (token.joined.length >= token.hosts) {
       throw forbidden(`${token.hosts} hosts have joined with this token, and it allows no more`);
     }
-    await admit(false);
+    await admit(false, token.serves);
     await this.#write(id, { ...token, joined: [...token.joined, key] });
   }
 

@@ -22,6 +22,9 @@ import type { LeaveOptions } from './leave-options.js';
 import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
 import { commonNameOf } from '../certificates/certificates.js';
 import { EtcdTurnStore } from '../../adapters/etcd/stores/hosts/turn-store.js';
+import { EtcdLoginStore } from '../../adapters/etcd/stores/hosts/login-store.js';
+import { closeSharedIfUnused } from '../roles/logins.js';
+import { appLogin } from '../roles/own-login.js';
 
 /** @throws PgcmError with the code `refused` if the host is the primary, or is being promoted */
 export async function requireOtherPrimary(
@@ -40,6 +43,7 @@ export async function requireOtherPrimary(
  * etcd member.
  */
 export async function forget({ name, etcd, isExternalEtcd, log, signal }: LeaveOptions): Promise<void> {
+  await new EtcdLoginStore(etcd).remove({ kind: 'database', identity: name }, signal);
   await hostStore({ etcd, log }).release({ kind: 'database', name }, signal);
   await new EtcdCoordinationStore(etcd, reading, log).unlist(name, signal);
   const registry = new EtcdProxyRegistry(etcd, reading, log);
@@ -52,6 +56,7 @@ export async function forget({ name, etcd, isExternalEtcd, log, signal }: LeaveO
   }
   await new EtcdHostReports(etcd).remove(name, signal);
   await new EtcdTurnStore(etcd).release(name, signal);
+  await closeSharedIfUnused({ etcd, isExternalEtcd, log }, signal);
   if (isExternalEtcd) return;
   const admin = new EtcdAdmin(etcd);
   const isRemoved = async (): Promise<boolean> => {
@@ -100,10 +105,14 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
     await stop.run(report);
     const cert = await system.read(places.cert);
     // An application host can leave without etcd. `pgcm remove` deletes the report too.
-    if (cert !== undefined)
-      await new EtcdHostReports(given.etcd)
-        .remove(reportName(commonNameOf(cert)), signal)
-        .catch(() => undefined);
+    if (cert === undefined) return;
+    await new EtcdHostReports(given.etcd)
+      .remove(reportName(commonNameOf(cert)), signal)
+      .catch(() => undefined);
+    await appLogin({ ...given, system })({ state: 'left' }).catch((error: unknown) => {
+      if (!(error instanceof PgcmError) || signal.aborted) throw error;
+      report(`no database host has revoked its role in PostgreSQL, but pgcm remove will\n`);
+    });
   };
   if (data === '') return [{ ...stop, run: stopApp }, remove];
   return [

@@ -10,6 +10,7 @@ import type { LeaveOptions } from './leave-options.js';
 import { forget, requireOtherPrimary } from './leave.js';
 import { hostStore, readRoster } from '../programs/roster.js';
 import { farewellWarning } from '../../domain/replication/lost-wal.js';
+import { EtcdLoginStore } from '../../adapters/etcd/stores/hosts/login-store.js';
 
 /** `namesake` means an application host that had the name of a running database host. The database host stays. */
 export type Removed = 'whole' | 'namesake';
@@ -59,6 +60,7 @@ export async function removeHost(
     } = roster.members.find((one) => one.name === name) ?? {};
     if (keptCommits !== undefined) warn?.(farewellWarning(keptCommits));
     await store.remove({ kind: 'database', name, identity, address }, signal);
+    await new EtcdLoginStore(etcd).remove({ kind: 'database', identity: name }, signal);
   }
   await revoke(given, isTraceless && isExternalEtcd ? [keylessIdentity(name)] : apps);
   const proxies = (await new EtcdProxyRegistry(etcd, reading, log).seen(signal)).map(({ id }) => id);
@@ -78,12 +80,13 @@ export async function removeHost(
   return 'whole';
 }
 
-/** Revokes the certificates of an application host. The record comes first, because it outlasts the user in etcd. */
+/** Revokes the certificates and the role of an application host. The record comes first, because it outlasts the user in etcd. */
 async function revoke(given: LeaveOptions, identities: readonly string[]): Promise<void> {
   const { name, etcd, isExternalEtcd, signal } = given;
   const store = hostStore(given);
   for (const identity of identities) {
     await store.remove({ kind: 'app', name, identity, address: '' }, signal);
+    await new EtcdLoginStore(etcd).remove({ kind: 'app', identity }, signal);
     if (!isExternalEtcd) await new EtcdAdmin(etcd).removeUser(identity, signal);
   }
   await store.release({ kind: 'app', name }, signal);

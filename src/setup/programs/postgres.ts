@@ -129,17 +129,9 @@ export const PROTECT_PASSWORDS = `
   SET log_statement = none; SET log_min_duration_statement = -1; SET log_min_error_statement = panic;
   SET pg_stat_statements.track = none; SET password_encryption = 'scram-sha-256';`;
 
-/** Each proxy asks the primary every second. Its role cannot turn the log off by itself. A write would still be logged. */
-export const QUIET_PROXY = `
-  ALTER ROLE pgcm_proxy SET log_statement = 'mod';
-  ALTER ROLE pgcm_proxy SET log_duration = off;
-  ALTER ROLE pgcm_proxy SET log_min_duration_statement = -1;
-  ALTER ROLE pgcm_proxy SET pgaudit.log = 'write, ddl, role';
-  ALTER ROLE pgcm_proxy SET pg_stat_statements.track = none;`;
-
 /**
  * Creates:
- * - the role `pgcm_proxy`, for `pgcm proxy`
+ * - the group `pgcm_proxy`, for the roles of the hosts
  * - the role `app` and the database `app`, for applications
  * - the function pgcm.clients. It selects the roles whose password hashes are copied to PgBouncer. An administrator
  *   can redefine the function to select other roles. So pgcm never replaces a function that already exists.
@@ -155,10 +147,8 @@ export async function createRoles(system: System, secrets: ClusterSecrets): Prom
   // With sync-mode=strict, the first host of a cluster would wait for a standby.
   const run = (statements: string): Promise<string> =>
     sql(system, place, `SET synchronous_commit = local; ${statements}`);
-  await run(`${PROTECT_PASSWORDS}
-    ${create('pgcm_proxy', passwords.proxy)}
-    ALTER ROLE pgcm_proxy PASSWORD '${passwords.proxy}';
-    ${QUIET_PROXY}
+  await run(`
+    DO $$ BEGIN IF to_regrole('pgcm_proxy') IS NULL THEN CREATE ROLE pgcm_proxy; END IF; END $$;
     ${CREATE_CLIENTS_FUNCTION}
     -- One transaction, because pgcm supervise makes the same grants as soon as the role has the schema.
     BEGIN;
@@ -166,7 +156,8 @@ export async function createRoles(system: System, secrets: ClusterSecrets): Prom
     GRANT USAGE ON SCHEMA pgcm TO pgcm_proxy;
     ${missingGrantsQuery(standbyUserOf(secrets))} \\gexec
     COMMIT;
-    GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy;
+    -- Only the shared login of an earlier release calls the function itself.
+    SELECT 'GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy' FROM pg_roles WHERE rolname = 'pgcm_proxy' AND rolcanlogin \\gexec
     ${grantReservedSlots(['pgcm', 'pgcm_proxy', standbyUserOf(secrets)])}`);
   if (takeover !== undefined) await run(CREATE_RULES_FUNCTION);
   // A role `app` of the site must not get a database that it did not have.

@@ -35,9 +35,7 @@ import { isOutdated } from '../process/program-copy.js';
 import { programState } from '../process/program-watch.js';
 import { conflictsWithData, DATA_SETTINGS, holdingsOf } from '../checkup/data-needs.js';
 import { OWN_ON } from '../slots/slot-settings.js';
-
-/** The role of `pgcm proxy` in a cluster from `pgcm init`. */
-const PROXY_ROLE = 'pgcm_proxy';
+import { HOST_ROLE, PROXY_ROLE, withHostRoles } from '../../../domain/cluster/host-logins.js';
 
 export class PostgresConfigurator implements Configurator {
   readonly #options: ServerOptions;
@@ -76,7 +74,8 @@ export class PostgresConfigurator implements Configurator {
     let isChanged = await writeSettingsFile(this.#options, wanted);
     try {
       const hbaFile = await this.#findHbaFile(signal);
-      if (await edit(hbaFile, (text, newline) => withRules(text, wanted.hba, newline))) isChanged = true;
+      if (await edit(hbaFile, (text, newline) => withRules(text, wanted.hba.map(withHostRoles), newline)))
+        isChanged = true;
     } finally {
       // A signal needs no login, so it also takes back a rule that has locked pgcm out.
       if (isChanged) await this.#signal();
@@ -134,7 +133,7 @@ export class PostgresConfigurator implements Configurator {
     const usual = join(dirname(mainFileOf(this.#options)), 'pg_hba.conf');
     const hbaFile = await this.#findHbaFile(signal).catch(() => usual);
     const { text, newline } = editable(await read(hbaFile));
-    if (withRules(text, rules, newline) === text) return [];
+    if (withRules(text, rules.map(withHostRoles), newline) === text) return [];
     const parsed = await parseRules(this.#options, hbaFile, rules, signal);
     const logins = await this.#ownLogins(addresses, signal);
     // After a takeover, the rules for pgcm's logins from other hosts come first anyway.
@@ -152,7 +151,8 @@ export class PostgresConfigurator implements Configurator {
          SELECT rolname, oid FROM pg_roles WHERE rolname IN (${roles})
          UNION SELECT role, roleid FROM groups JOIN pg_auth_members ON member = groups.oid)
        SELECT role::text, array_agg(pg_get_userbyid(oid)::text) AS groups,
-              ARRAY(SELECT DISTINCT host(client_addr) FROM pg_stat_activity WHERE usename = role AND client_addr IS NOT NULL) AS hosts
+              ARRAY(SELECT DISTINCT host(client_addr) FROM pg_stat_activity
+                    WHERE (usename = role OR role = '${PROXY_ROLE}' AND usename ~ '${HOST_ROLE.source}') AND client_addr IS NOT NULL) AS hosts
        FROM groups GROUP BY role`,
       signal,
     ).catch(() => undefined);

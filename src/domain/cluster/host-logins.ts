@@ -1,0 +1,58 @@
+import type { HostKind } from './hosts.js';
+
+/**
+ * The group of all hosts' roles. It has their privileges. In a cluster of release 0.6.0 or earlier, it is also the login
+ * that all hosts share. That login must end, because a member of a role can set that role's password.
+ */
+export const PROXY_ROLE = 'pgcm_proxy';
+
+/** The name of a host's own role. PostgreSQL reads this pattern too. Such a name needs no quotes. */
+export const HOST_ROLE = /^pgcm_host_[a-z0-9_]{1,36}_[0-9a-f]{16}$/;
+
+/** In a host's list, this stands for every role that is not privileged. */
+export const ORDINARY = '*';
+
+export const MOST_SERVED = 200;
+
+/** How a host's proxy logs in to PostgreSQL, and whose password hashes it gets there. */
+export interface HostLogin {
+  readonly kind: HostKind;
+  /** The common name of an application host's certificate, or the name of a database host. */
+  readonly identity: string;
+  readonly role: string;
+  /** The roles that the host's PgBouncers serve. */
+  readonly serves: readonly string[];
+  /** The SCRAM hash of the role's password. Without it, the role does not exist. */
+  readonly hash?: string | undefined;
+  /** `shared` until the host has confirmed that it no longer needs the shared login. */
+  readonly state: 'shared' | 'own' | 'left';
+}
+
+export interface HostLogins {
+  readonly hosts: readonly HostLogin[];
+  /** Whether the shared login has ended for good. */
+  readonly isSharedClosed: boolean;
+}
+
+export const isServed = (serves: readonly string[], role: string, isPrivileged: boolean): boolean =>
+  (role !== ORDINARY && serves.includes(role)) || (!isPrivileged && serves.includes(ORDINARY));
+
+/** Why a list of roles is invalid, or undefined. */
+export function whyNotServable(serves: readonly string[]): string | undefined {
+  if (serves.length > MOST_SERVED) return `a host's list has at most ${MOST_SERVED} roles`;
+  const wrong = serves.find((role) => !/^\P{Cc}+$/u.test(role) || new TextEncoder().encode(role).length > 63);
+  return wrong === undefined ? undefined : `${JSON.stringify(wrong)} is not the name of a role`;
+}
+
+const FIELD = String.raw`(?:"[^"\n]*"|,[ \t]*|[^\s",#])+`;
+const RULE = new RegExp(String.raw`^([ \t]*host\w*[ \t]+${FIELD}[ \t]+)(${FIELD})`, 'gm');
+
+/** Extends each rule of pg_hba.conf that names the group to its members. The rule still covers the group itself. */
+export function withHostRoles(rules: string): string {
+  const extend = (name: string): string =>
+    name.replaceAll('"', '') === PROXY_ROLE ? `+${PROXY_ROLE}` : name;
+  return rules.replace(
+    RULE,
+    (_rule, start: string, roles: string) => start + roles.replace(/(?:"[^"]*"|[^\s",])+/g, extend),
+  );
+}

@@ -1,0 +1,54 @@
+import { z } from 'zod';
+import { isServed, type HostLogin } from '../../domain/cluster/host-logins.js';
+import { PRIVILEGED_ROLES } from '../../adapters/postgres/roles/served-clients.js';
+import { isTrustedOwner } from '../../domain/routing/session-settings.js';
+import { sql, type Local } from '../programs/postgres.js';
+import { shellWord, type System } from '../system.js';
+import { hostNameOf } from './logins.js';
+
+/** Which roles a host does not serve, and why. */
+
+const roleFacts = z.object({
+  name: z.string(),
+  /** The role that makes it privileged. */
+  through: z.string().nullable(),
+  /** Why no host can serve it. */
+  obstacle: z.string().nullable(),
+});
+
+export type RoleFacts = z.infer<typeof roleFacts>;
+
+const facts = (listed: string): string => `
+  SELECT coalesce(json_agg(found ORDER BY name), '[]') FROM (
+    SELECT rolname::text AS name, through, CASE
+      WHEN rolname::text IN (${listed}) THEN NULL
+      WHEN NOT rolcanlogin THEN 'it has NOLOGIN'
+      WHEN rolsuper OR rolreplication THEN 'it has SUPERUSER or REPLICATION. Connect to PostgreSQL directly'
+      WHEN rolvaliduntil <= now() THEN 'its password has expired. Change its VALID UNTIL'
+      WHEN rolpassword IS NULL OR rolpassword NOT LIKE 'SCRAM-SHA-256$%' THEN 'it has no SCRAM password. Set one with \\password in psql'
+      ELSE 'the function pgcm.clients() leaves it out' END AS obstacle
+    FROM pg_authid LEFT JOIN (${PRIVILEGED_ROLES}) AS privileged ON name = rolname
+    WHERE rolcanlogin AND rolname !~ '^pgcm(_proxy$|_host_|$)' OR rolname::text IN (${listed})) AS found`;
+
+/** The site's roles that can log in, from the PostgreSQL on this host. */
+export async function readRoleFacts(system: System, server: Local): Promise<readonly RoleFacts[]> {
+  // The function of an ordinary role must never run with the rights of a superuser.
+  const isTrusted = `SELECT ${isTrustedOwner('proowner')} FROM pg_proc WHERE oid = to_regprocedure('pgcm.clients()')`;
+  const listed =
+    (await sql(system, server, isTrusted)) === 't' ? 'SELECT name::text FROM pgcm.clients()' : 'NULL';
+  const text = await sql(system, server, `SET client_encoding = 'UTF8'; ${facts(listed)}`);
+  return z.array(roleFacts).parse(JSON.parse(text));
+}
+
+export const commandToServe = (login: HostLogin, roles: readonly string[]): string =>
+  ['pgcm', 'roles', hostNameOf(login), ...login.serves, ...roles].map(shellWord).join(' ');
+
+/** Undefined if the host serves the role. */
+export function whyLeftOut(login: HostLogin, { name, through, obstacle }: RoleFacts): string | undefined {
+  if (obstacle !== null) return obstacle;
+  if (isServed(login.serves, name, through !== null)) return undefined;
+  const power =
+    through === name ? 'it has CREATEROLE, SUPERUSER or REPLICATION' : `it is a member of ${through}`;
+  const why = through === null ? 'it is not on the list' : `it is privileged, because ${power}`;
+  return `${why}. To serve it, run: ${commandToServe(login, [name])}`;
+}

@@ -80,12 +80,10 @@ describe('the join service, with a real etcd', () => {
       ...{ id: token.id, secret: token.secret },
       name: 'app1',
       publicKey: publicKeyOf(key),
+      takesOwnRole: true,
     };
     const joined = await ask({ host, path: '/join' }, request, appAnswer, { ca }, forever);
-    assert.deepEqual(joined.passwords, {
-      proxy: site.secrets.passwords.proxy,
-      app: site.secrets.passwords.app,
-    });
+    assert.deepEqual(joined.passwords, { app: site.secrets.passwords.app });
 
     const app = { ca, cert: joined.certificate, key };
     const etcd = site.connect(app);

@@ -101,8 +101,8 @@ export class JoinSite {
     });
   }
 
-  async newToken(kind: 'database' | 'app'): Promise<Token> {
-    return parseToken(await this.#tokens.create(this.authority.cert, { kind, hosts: 5 }, Date.now()));
+  async newToken(kind: 'database' | 'app', serves?: readonly string[]): Promise<Token> {
+    return parseToken(await this.#tokens.create(this.authority.cert, { kind, hosts: 5, serves }, Date.now()));
   }
 
   async stop(): Promise<void> {

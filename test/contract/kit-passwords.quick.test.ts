@@ -25,7 +25,7 @@ import { SetupHost } from './setup-host.js';
 
 becomeServerUser();
 
-const ROLES = ['replicator', 'pgcm_proxy', 'app'];
+const ROLES = ['replicator', 'app'];
 
 describe('the passwords of a kit, in restored data', () => {
   let server: PostgresServer;
@@ -33,7 +33,7 @@ describe('the passwords of a kit, in restored data', () => {
   let kit: ClusterSecrets;
   let options: ServerOptions;
   const ask = (text: string) => sql(host, kit.place, text);
-  const ofKit = () => [kit.passwords.standby, kit.passwords.proxy, kit.passwords.app];
+  const ofKit = () => [kit.passwords.standby, kit.passwords.app];
   const set = (passwords: readonly string[]) =>
     ask(ROLES.map((role, i) => `ALTER ROLE ${role} PASSWORD '${passwords[i]}'`).join(';'));
 
@@ -56,7 +56,7 @@ describe('the passwords of a kit, in restored data', () => {
 
   const inFiles = () =>
     Promise.all(
-      [places.standbyPassfile, places.proxyPassword, places.appPassfile].map(
+      [places.standbyPassfile, places.appPassfile].map(
         async (file) => (await host.read(file))?.trim().split(':').at(-1) ?? '',
       ),
     );
@@ -110,22 +110,22 @@ describe('the passwords of a kit, in restored data', () => {
   });
 
   it('do not return once they are replaced, and the applications keep theirs', async () => {
-    await set(['a', 'b', 'c']);
+    await set(['a', 'c']);
     const { notes, login } = await init();
     assert.deepEqual(await admitted(ofKit()), []);
-    assert.deepEqual(await admitted([...(await inFiles()).slice(0, 2), 'c']), ROLES);
-    assert.match(notes.join(), /replicator, pgcm_proxy\. Save a new kit.*app\.pgpass does not work/);
+    assert.deepEqual(await admitted([...(await inFiles()).slice(0, 1), 'c']), ROLES);
+    assert.match(notes.join(), /replicator\. Save a new kit.*app\.pgpass does not work/);
     assert.match(login ?? '', /^runuser -u postgres -- psql .* -d app$/);
   });
 
   it('do not return with a role that was dropped, or has lost its password', async () => {
     await ask('DROP DATABASE app; DROP ROLE app; ALTER ROLE replicator PASSWORD NULL');
     assert.equal((await init()).login, undefined);
-    assert.deepEqual([await admitted(ofKit()), await admitted(await inFiles())], [['pgcm_proxy'], ROLES]);
+    assert.deepEqual([await admitted(ofKit()), await admitted(await inFiles())], [[], ROLES]);
   });
 
   it('stay at an earlier time if they are current, even if that time had others', async () => {
-    for (const earlier of [ofKit(), ['a', 'b', kit.passwords.app]]) {
+    for (const earlier of [ofKit(), ['a', kit.passwords.app]]) {
       await restore(ofKit(), earlier);
       assert.deepEqual(await init(true), { notes: [] });
       assert.deepEqual([await admitted(ofKit()), await inFiles()], [ROLES, ofKit()]);
@@ -133,20 +133,29 @@ describe('the passwords of a kit, in restored data', () => {
   });
 
   it('are compared with the data, with a note, if release 0.4.0 has written the repository', async () => {
+    assert.match((await init(true)).notes.join(), /does not say whether/);
     await ask(`ALTER ROLE replicator PASSWORD 'a'`);
-    assert.match((await init(true)).notes.join(), /replicator\. Save a new kit.*does not say whether/);
-    assert.deepEqual(await admitted(ofKit()), ['pgcm_proxy', 'app']);
+    assert.match((await init(true)).notes.join(), /replicator\. Save a new kit/);
+    assert.deepEqual(await admitted(ofKit()), ['app']);
   });
 
   it('are not confirmed by the data of an earlier time', async () => {
-    await restore(['a', 'b', 'c'], ofKit());
+    await restore(['a', 'c'], ofKit());
     await init(true);
     assert.deepEqual([await admitted(ofKit()), await admitted(await inFiles())], [['app'], ROLES]);
   });
 
+  it('admit no host of the old cluster', async () => {
+    await ask(
+      `ALTER ROLE pgcm_proxy LOGIN PASSWORD 'a'; CREATE ROLE pgcm_host_a_0123456789abcdef LOGIN PASSWORD 'a'`,
+    );
+    await init();
+    assert.equal(await ask(`SELECT count(*) FROM pg_roles WHERE rolname ~ '^pgcm_' AND rolcanlogin`), '0');
+  });
+
   it('stay once other hosts can have joined', async () => {
     host.isSetUp = true;
-    await restore(['a', 'b', 'c'], ofKit());
+    await restore(['a', 'c'], ofKit());
     await init(true);
     assert.deepEqual(await admitted(ofKit()), ROLES);
   });

@@ -47,7 +47,7 @@ for (const isExternalEtcd of [false, true]) {
 
     async function joinApp(name: string, key = newKey(), given?: Token): Promise<Pem> {
       const [{ id, secret }, ca] = [given ?? (await site.newToken('app')), site.authority.cert];
-      const request = { kind: 'app', id, secret, name, publicKey: publicKeyOf(key) };
+      const request = { kind: 'app', id, secret, name, publicKey: publicKeyOf(key), takesOwnRole: true };
       const { certificate } = await ask({ host, path: '/join' }, request, appAnswer, { ca }, forever);
       return { ca, cert: certificate, key };
     }
@@ -55,7 +55,7 @@ for (const isExternalEtcd of [false, true]) {
     /** Asks to join as a database host, and signs its certificate as `pgcm join` does. */
     async function joinDatabase(name: string, key = newKey(), given?: Token): Promise<Pem> {
       const [{ id, secret }, ca] = [given ?? (await site.newToken('database')), site.authority.cert];
-      const versions = { postgres: ['17'], etcd: '3.5' };
+      const versions = { postgres: ['17'], etcd: '3.5', takesOwnRole: true };
       const request = { kind: 'database', id, secret, name, publicKey: publicKeyOf(key), ...versions };
       await ask({ host, path: '/join' }, request, databaseAnswer, { ca }, forever);
       return databaseCertificate(name, key);

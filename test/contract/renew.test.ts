@@ -38,7 +38,14 @@ describe('pgcm renew, with a real etcd and join service', () => {
     await signOwnCertificate(database, site.authority, database.host, forever);
     await writeSecrets(database, site.secrets);
     const { id, secret } = await site.newToken('app');
-    const body = { kind: 'app', id, secret, name: 'app1', publicKey: publicKeyOf(await ownKey(app)) };
+    const body = {
+      kind: 'app',
+      id,
+      secret,
+      name: 'app1',
+      publicKey: publicKeyOf(await ownKey(app)),
+      takesOwnRole: true,
+    };
     const joined = await ask(
       { host: address, path: '/join' },
       body,

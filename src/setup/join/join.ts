@@ -1,7 +1,7 @@
 import type { z } from 'zod';
 import { PgcmError } from '../../domain/errors.js';
 import { EtcdCoordinationStore } from '../../adapters/etcd/stores/cluster/coordination-store.js';
-import { startBouncer, waitForProxy } from '../programs/bouncer.js';
+import { bouncerPassword, startBouncer, waitForProxy } from '../programs/bouncer.js';
 import { publicKeyOf } from '../certificates/certificates.js';
 import { appHostConfig, clientUrl, etcdAccess } from '../programs/configuration.js';
 import { acceptHosts, configureDatabaseHost, writeAppPassfile } from '../programs/database-host.js';
@@ -249,6 +249,7 @@ export function appSteps(given: JoinOptions): readonly Step[] {
         isShared = shared !== undefined;
         await system.create(places.proxyPassword, `${shared ?? newPassword()}\n`, groupReadable);
         if (app !== undefined) await writeAppPassfile(system, { app });
+        await bouncerPassword(system);
         const etcd = externalEtcd?.settings ?? etcdAccess(answer.endpoints);
         await system.create(places.config, appHostConfig(host, port, etcd, answer), worldReadable);
       },

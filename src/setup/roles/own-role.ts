@@ -10,7 +10,7 @@ import { places } from '../places.js';
 import { editConfig } from '../programs/config-edit.js';
 import { insist } from '../steps.js';
 import { groupReadable, type System } from '../system.js';
-import type { OwnLogin } from './own-login.js';
+import { memberLogin, type OwnLogin } from './own-login.js';
 import { onPrimary, proxyConfig, type ThisProxy } from './primary-login.js';
 import { EtcdLoginStore } from '../../adapters/etcd/stores/hosts/login-store.js';
 
@@ -63,6 +63,13 @@ export async function takeOwnRole(given: ThisProxy, login: OwnLogin): Promise<vo
   }
   await login({ state: 'own' });
   await system.removeFile(NEXT_PASSWORD);
+}
+
+/** For a database host that returns. It may have another name now, or `pgcm remove` may have revoked its role. */
+export async function keepOwnRole(given: ThisProxy, name: string): Promise<void> {
+  const isShared = (await proxyConfig(given.signal))['probe-user'] === PROXY_ROLE;
+  if (isShared && !(await new EtcdLoginStore(given.etcd).isSharedClosed(given.signal))) return;
+  await takeOwnRole(given, memberLogin(given, name));
 }
 
 /**

@@ -1,4 +1,4 @@
-import { HOST_ROLE, ORDINARY } from '../../../domain/cluster/host-logins.js';
+import { HOST_ROLE, ORDINARY, PROXY_ROLE } from '../../../domain/cluster/host-logins.js';
 import { isTrustedOwner } from '../../../domain/routing/session-settings.js';
 
 /**
@@ -31,6 +31,6 @@ export const SERVED_CLIENTS = `
     RETURN QUERY
       SELECT c.name::text, c.secret::text FROM pgcm.clients() AS c
       LEFT JOIN (${PRIVILEGED_ROLES}) AS p ON p.name = c.name::text COLLATE "C"
-      WHERE c.name::text COLLATE "C" !~ '${HOST_ROLE.source}'
+      WHERE c.name::text COLLATE "C" !~ '${HOST_ROLE.source}|^${PROXY_ROLE}$'
         AND (c.name::text <> '${ORDINARY}' AND list ? c.name::text OR p.name IS NULL AND list ? '${ORDINARY}');
   END`;

@@ -26,13 +26,9 @@ export const hostLogin = new StoredRecord<HostLogin>(
     kind: choice(['database', 'app'], 'Whether the host is a database host or an application host.'),
     identity: id("The common name of an application host's certificate, or the name of a database host."),
     role: z.string().regex(HOST_ROLE).meta({ description: "The host's own role in PostgreSQL." }),
-    serves: z
-      .array(z.string().max(63))
-      .max(MOST_SERVED)
-      .readonly()
-      .meta({
-        description: 'The roles that its PgBouncers serve. `*` stands for all that are not privileged.',
-      }),
+    serves: z.array(z.string().max(63)).max(MOST_SERVED).readonly().meta({
+      description: 'The roles that its PgBouncers serve. `*` stands for all that are not privileged.',
+    }),
     hash: scramHashText
       .meta({ description: "The hash of the role's password. Without it, the role does not exist." })
       .optional(),

@@ -147,6 +147,8 @@ describe("the hosts' own roles in PostgreSQL", () => {
     }
     await client.query(`ALTER ROLE pgcm_proxy PASSWORD 'mine'`).catch(() => undefined);
     await assert.rejects(logIn({ role: 'pgcm_proxy', identity: 'mine' }), { code: /^28/ });
+    await keep([one, two]);
+    assert.equal(await run(`SELECT rolpassword FROM pg_authid WHERE rolname = 'pgcm_proxy'`), '');
   });
 
   it("a host cannot read or end another host's session, nor take its privileges", async () => {

@@ -35,7 +35,10 @@ const { signal } = new AbortController();
 async function keeperOf(stored: HostLogins) {
   const postgres = { isUp: true, got: [] as (readonly HostLogin[])[] };
   const keeper = new HostRoleKeeper({
-    follow: (onChange) => Promise.resolve(onChange(() => stored)),
+    follow: (onChange) => {
+      onChange(() => stored);
+      return Promise.resolve();
+    },
     apply: ({ hosts }) => {
       if (!postgres.isUp) return Promise.reject(new Error('down'));
       postgres.got.push(hosts);

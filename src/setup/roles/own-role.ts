@@ -29,7 +29,7 @@ export const isManaged = (probeUser: string): boolean =>
 
 /** Whether `pgcm init` has ended here before. Only `pgcm update-setup` changes such a host's role. */
 export const isSetUp = (system: System): Promise<boolean> =>
-  system.succeeds('systemctl', ['is-enabled', '--quiet', 'pgcm-renew.timer']);
+  system.succeeds('systemctl', ['is-enabled', '--quiet', 'pgcm-join.socket']);
 
 /**
  * Makes the proxy of this host log in with a role of its own. The password never leaves the host, and the proxy keeps

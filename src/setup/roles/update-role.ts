@@ -36,7 +36,7 @@ export async function planOwnRole(asProxy: AsProxy, note: (text: string) => void
   try {
     return await asProxy(async (given) => {
       const config = await proxyConfig(given.signal);
-      const { 'probe-user': user, 'probe-password': password = '' } = config;
+      const { 'probe-user': user, 'probe-password': password } = config;
       const known = await loginOf(given, config)({});
       const isCurrent = !isManaged(user) || (user === known.role && known.hash === hashOfPassword(password));
       if (known.state === 'own' && isCurrent && !(await given.system.exists(NEXT_PASSWORD)))

@@ -34,6 +34,7 @@ export const HOST_ROLE_NAMES = `SELECT rolname FROM pg_roles WHERE ${IS_HOST_ROL
 const SERVER = `
   SELECT pg_is_in_recovery() AS is_standby, current_setting('hba_file') AS rules,
     (SELECT rolcanlogin FROM pg_authid WHERE rolname = '${PROXY_ROLE}') AS has_shared_login,
+    (SELECT rolpassword IS NOT NULL FROM pg_authid WHERE rolname = '${PROXY_ROLE}') AS has_shared_password,
     has_function_privilege(to_regrole('${PROXY_ROLE}'), to_regprocedure('pgcm.clients()'), 'EXECUTE') AS is_unfiltered,
     (SELECT prosrc = ${quoteText(SERVED_CLIENTS)} AND has_function_privilege(to_regrole('${PROXY_ROLE}'), oid, 'EXECUTE')
      FROM pg_proc WHERE oid = to_regprocedure('pgcm.served_clients()')) AS has_filter`;
@@ -132,7 +133,7 @@ function ofGroup(server: Row, { isSharedClosed }: HostLogins): readonly RoleChan
   return [
     ...(server['has_filter'] === true ? [] : [{ what: 'create pgcm.served_clients()', sql: CREATE_FILTER }]),
     ...((isSharedClosed || !isShared) && server['is_unfiltered'] === true ? [hiding] : []),
-    ...(isSharedClosed && isShared ? [closing] : []),
+    ...(isSharedClosed && (isShared || server['has_shared_password'] === true) ? [closing] : []),
   ];
 }
 

@@ -111,7 +111,7 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
       .catch(() => undefined);
     await appLogin({ ...given, system })({ state: 'left' }).catch((error: unknown) => {
       if (!(error instanceof PgcmError) || signal.aborted) throw error;
-      report(`no database host has revoked its role in PostgreSQL, but pgcm remove will\n`);
+      report(`no database host has confirmed the end of its role, which pgcm remove also revokes\n`);
     });
   };
   if (data === '') return [{ ...stop, run: stopApp }, remove];

@@ -18,6 +18,7 @@ import {
 import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
 import { switchoverReport } from '../../src/adapters/etcd/stores/switchover/history-store.js';
 import { enrolment, removal } from '../../src/adapters/etcd/stores/hosts/host-store.js';
+import { hostLogin } from '../../src/adapters/etcd/stores/hosts/login-store.js';
 import { lockHolder } from '../../src/adapters/etcd/stores/switchover/lock-key.js';
 import { nodeState } from '../../src/adapters/etcd/stores/cluster/node-registration.js';
 import {
@@ -112,6 +113,14 @@ export const allRecords: readonly RecordEntry[] = [
     about: 'The join service writes this key, so that no other host can take the name.',
     record: enrolment,
     internal: 'hosts/host-store.ts',
+  },
+  {
+    title: "A host's role in PostgreSQL",
+    where: '/pgcm/logins/hosts/KIND/IDENTITY',
+    about:
+      'The primary applies these keys. With `/pgcm/logins/shared-closed`, it also ends the login of `pgcm_proxy`.',
+    record: hostLogin,
+    internal: 'hosts/login-store.ts',
   },
   {
     title: 'A host that was removed',

@@ -66,6 +66,15 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
     statuses: usual,
   },
+  roles: {
+    summary: 'show or change the roles that a host serves',
+    about: [
+      'With only HOST, shows each role that its PgBouncers leave out, and why. With roles, replaces its list. ' +
+        "'*' stands for all ordinary roles. A privileged role, such as one with CREATEROLE, must be named.",
+      'Run this command on a database host, as root. HOST has the new list within about 5 s.',
+    ],
+    statuses: usual,
+  },
   vip: {
     summary: 'show, set or remove the virtual address of the cluster',
     about: [
@@ -97,7 +106,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
         'or witness, run `pgcm leave` on it instead.',
       'For a working application host, run `pgcm leave` on it, and then this command. Only then does it lose its permissions ' +
         'in etcd. But if pgcm did not set up your etcd, you must revoke these permissions yourself. ' +
-        'The passwords that the host had stay valid: see "What pgcm remove revokes" in docs/security.md.',
+        'Its role in PostgreSQL ends at once. The passwords of its applications stay valid: see "What pgcm remove revokes" in docs/security.md.',
     ],
     statuses: usual,
   },
@@ -401,6 +410,7 @@ export const argumentTexts: Readonly<Partial<Record<Topic, string>>> = {
   restart: '[MEMBER...]',
   rebuild: 'MEMBER',
   listen: '[ADDRESS...]',
+  roles: '[HOST [ROLE...]]',
   certificates: '[list|clients|names NAME...|replace-ca]',
   'hand-over-port': 'FILE',
   'recover-data': 'ACTION',

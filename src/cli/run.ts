@@ -32,6 +32,7 @@ export const allCommands: Commands = {
   'move-back': () => import('./move/move-back.js'),
   notify: () => import('./status/notify.js'),
   vip: () => import('./setup/vip.js'),
+  roles: () => import('./roles/roles.js'),
   leave: () => import('./setup/leave.js'),
   remove: () => import('./setup/remove.js'),
   renew: () => import('./setup/renew.js'),

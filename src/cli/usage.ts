@@ -41,7 +41,7 @@ export const commandGroups: readonly CommandGroup[] = [
   { task: 'Recover from lost hosts', topics: ['recover', 'salvage', 'rejoin', 'repair-etcd'] },
   {
     task: 'Update and remove hosts',
-    topics: ['listen', 'update-setup', 'certificates', 'renew', 'leave', 'remove'],
+    topics: ['listen', 'roles', 'update-setup', 'certificates', 'renew', 'leave', 'remove'],
   },
   { task: 'Come from another server or cluster manager', topics: ['import', 'move-in', 'move-back'] },
   { task: 'Set up a cluster by hand', topics: ['create', 'cluster-config'] },
@@ -180,7 +180,11 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     ],
     options: ['existing', 'listen', 'vip', 'cluster', 'member-name', 'member-address', 'dry-run'],
   },
-  token: { examples: ['pgcm token', 'pgcm token --app --hosts 20'], options: ['app', 'hosts', 'json'] },
+  token: {
+    examples: ['pgcm token', 'pgcm token --app --hosts 20', 'pgcm token --app --roles shop,reports'],
+    options: ['app', 'roles', 'hosts', 'json'],
+  },
+  roles: { examples: ['pgcm roles', 'pgcm roles app1', "pgcm roles app1 '*' migrator"], options: [] },
   join: {
     examples: ['pgcm join pg01 --token TOKEN', 'pgcm join pg01 --token TOKEN --app'],
     options: ['token', 'token-file', 'app', 'witness', 'listen', 'member-address', 'dry-run'],

@@ -130,6 +130,7 @@ export const events = {
   nativeCopy: 'native.copy',
   nativeFrozen: 'native.frozen',
   nativeEtcdLeader: 'native.etcd_leader',
+  hostRoles: 'native.host_roles',
   nativeError: 'native.failed',
 
   secondMachine: 'identity.second_machine',

@@ -206,9 +206,9 @@ describe('backups in a bucket with versions', () => {
     await follow('pg01', commands.slice(moveAt, verifyAt));
 
     const { repository, secrets } = kitRecord.parse(JSON.parse(kit));
-    const { standby, proxy, app } = secrets.passwords;
+    const { standby, app } = secrets.passwords;
     const change = blocksIn(textOf('docs/security.md')).find((block) => block.includes('passwords.sed'));
-    for (const [role, old] of Object.entries({ replicator: standby, pgcm_proxy: proxy, app })) {
+    for (const [role, old] of Object.entries({ replicator: standby, app })) {
       const next = newPassword();
       await asPostgres('pg01', `alter role ${role} password '${next}'`);
       await save('pg01', 'passwords.sed', `s/${old}/${next}/\n`);
@@ -225,7 +225,7 @@ describe('backups in a bucket with versions', () => {
     assert.match(await untilWell(hosts, 'pg01'), /^Backups +made \d+.* ago, WAL archived/m);
     const newKit = await on('pg01', 'cat pgcm-kit-2.json');
     assert.match(newKit, /shop-2[^]*cipher-pass/);
-    for (const stolen of [hostsKey.secret, repository.options['cipher-pass'] ?? '', standby, proxy, app])
+    for (const stolen of [hostsKey.secret, repository.options['cipher-pass'] ?? '', standby, app])
       assert.ok(!newKit.includes(stolen));
   });
 });

@@ -117,11 +117,6 @@ export function mistakesFor(roles: Roles): readonly Mistake[] {
       password(roles, 'replicator', "sed 's/.*://' /etc/pgcm/standby.pgpass | head -n 1"),
     ],
     [
-      "the password of the proxies' role is changed",
-      /password authentication failed/,
-      password(roles, 'pgcm_proxy', 'cat /etc/pgcm/proxy-password'),
-    ],
-    [
       "a standby's password file is deleted",
       /no password supplied/,
       edited(other, '/etc/pgcm/standby.pgpass', 'rm $file'),

@@ -163,7 +163,7 @@ describe('a clone and a second site', () => {
     // The new primary completes its record after its first rehearsal, and up to a minute after init has set a password.
     const config = '/var/lib/pgcm/pgbackrest.conf';
     const read = `PGBACKREST_CIPHER_PASS=$(sed -n 's/^repo1-cipher-pass=//p' ${config}) pgbackrest --config=${config} repo-get pgcm-site.json`;
-    const hash = await asPostgres('far1', `SELECT rolpassword FROM pg_authid WHERE rolname = 'pgcm_proxy'`);
+    const hash = await asPostgres('far1', `SELECT rolpassword FROM pg_authid WHERE rolname = 'replicator'`);
     const isComplete = (text: string): boolean => text.includes('missingFiles') && text.includes(hash);
     await eventually(async () => isComplete(await run('far1', read)), { limit: 120_000, every: 1_000 });
     const stored = () => run('far1', `ls ${REPOSITORY}/backup/pgcm; md5sum ${REPOSITORY}/pgcm-site.json`);

@@ -118,6 +118,9 @@ function updateTests({ cluster, switchOverUnderLoad }: Upgraded): void {
       await checkEndpoints(cluster(), host);
       assert.deepEqual(await bouncerPids(cluster(), host), pids);
     }
+    // The last host has ended the login that all of them shared.
+    const logins = `select count(*) || ' ' || bool_and(rolname ~ '^pgcm_host_') from pg_roles where rolcanlogin and rolname ~ '^pgcm_'`;
+    await eventually(async () => (await sql(cluster(), 'app1', logins)) === '4 true', { limit: 60_000 });
     await switchOverUnderLoad('pg02');
   });
 

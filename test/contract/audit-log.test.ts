@@ -5,8 +5,7 @@ import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'pg';
 import { withConnection } from '../../src/adapters/postgres/client/connection.js';
-import { QUIET_PROXY } from '../../src/setup/programs/postgres.js';
-import { blocksIn, sectionOf } from '../support/manual.js';
+import { quietSettings } from '../../src/adapters/postgres/roles/host-roles.js';
 import { forever } from './etcd-support.js';
 import { POSTGRES_PORT, type NativeMember } from './native-member.js';
 import { roles, until } from './native-mistakes.js';
@@ -94,9 +93,9 @@ describe("PostgreSQL's log, with the settings of an audit", () => {
   });
 
   it("has the writes of the proxies' role, but not its reads", async () => {
-    const [block = ''] = blocksIn(sectionOf('docs/settings.md', "pgcm in PostgreSQL's log"));
-    assert.deepEqual(block.trim().split(/\s+/), QUIET_PROXY.trim().split(/\s+/));
-    await primary.ask(`DO $$ BEGIN CREATE ROLE pgcm_proxy LOGIN PASSWORD 'x'; ${block} END $$`);
+    await primary.ask(
+      `DO $$ BEGIN CREATE ROLE pgcm_proxy LOGIN PASSWORD 'x'; ${quietSettings('pgcm_proxy')} END $$`,
+    );
     const read = follow(primary);
     const client = new Client({
       host: primary.address,

@@ -182,6 +182,10 @@ describe('the refresh of a clone', () => {
 
   it("admits the clone's proxies without its command, although production has no role for them", async () => {
     const proxy = `SELECT rolpassword FROM pg_authid WHERE rolname = 'pgcm_proxy' AND has_function_privilege(oid, 'pgcm.clients()', 'EXECUTE')`;
+    // As in a clone of 0.6.0.
+    await clone.ask(
+      `ALTER ROLE pgcm_proxy LOGIN PASSWORD 'shared'; GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy`,
+    );
     const [hash, command] = [await clone.ask(proxy), new AbortController()];
     assert.match(String(hash), /^SCRAM/);
     await clone.ask(`INSERT INTO t VALUES ('staging')`);

@@ -260,6 +260,9 @@ describe('a takeover', () => {
       return client.connect().then(() => client.end().then(() => true), () => false); // oxfmt-ignore
     };
     const { proxy, app } = secrets.passwords;
+    assert.ok(!(await admits('pgcm_proxy', proxy, 'postgres')));
+    // The rules for the group are those of its members.
+    await site.run(`alter role pgcm_proxy login password '${proxy}'`);
     assert.ok(await admits('pgcm_replicator', 'a', 'postgres'));
     assert.ok(await admits('pgcm_proxy', proxy, 'postgres'));
     assert.ok(await admits('app', app, 'app'));

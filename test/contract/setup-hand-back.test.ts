@@ -54,6 +54,8 @@ it("the last host drops what is pgcm's, resumes the archive, lets commits throug
   await site.run(REVOKE_FROM_PUBLIC);
   await createRoles(system, secrets);
   assert.equal(await site.run(`select has_table_privilege('pgcm_proxy', 'pg_roles', 'select')`), 't');
+  await site.run(`create role pgcm_host_app1_0123456789abcdef login in role pgcm_proxy;
+    create function pgcm.served_clients() returns int language sql as 'select 1'`);
   const admin = await site.connect();
   const pauses = await Pauses.read(site.data);
   pauses.pause('archive_command');

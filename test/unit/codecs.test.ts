@@ -9,6 +9,7 @@ import { keys } from '../../src/adapters/etcd/stores/keys.js';
 import { StoredRecord } from '../../src/adapters/etcd/stores/stored-record.js';
 import { nodeApi } from '../../src/adapters/grpc/client.js';
 import { failoverService } from '../../src/adapters/grpc/proto.js';
+import { scramHash } from '../../src/util/crypto/scram.js';
 import { serve } from '../contract/api-server.js';
 import { forAll, type Draw } from '../support/property.js';
 import { TypedSamples } from '../support/typed-samples.js';
@@ -31,6 +32,8 @@ const narrow: readonly (readonly [RegExp, 'string' | 'number', (draw: Draw) => u
   ],
   [/(importRecord|adoptions)\.id$/, 'string', (draw) => String(draw.int(10_000_000, 99_999_999))],
   [/recoveryNotice\.etcd$/, 'string', (draw) => `https://pg0${draw.int(1, 9)}:2379`],
+  [/hostLogin\.role$/, 'string', (draw) => `pgcm_host_app${draw.int(1, 9)}_0123456789abcdef`],
+  [/hostLogin\.hash$/, 'string', (draw) => scramHash(String(draw.int(1, 9)))],
   [/backup\.every$/, 'number', (draw) => draw.int(1_000, 9_999)],
 ];
 

@@ -59,6 +59,7 @@ const inherited = {
 const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> = {
   'log-format': 'json',
   via: 'pg01',
+  roles: 'shop',
   lost: 'pg01,pg02',
   token: 'hunter9',
   'token-file': '',

@@ -27,6 +27,7 @@ describe('the roles in etcd', () => {
       'move-back',
       'leave',
       'remove',
+      'roles',
       'renew',
       'certificates',
       'upkeep',

@@ -28,6 +28,7 @@ import { requireRoot, showPlan, thisHost } from '../setup/setup.js';
 import { mayDiscardLost } from '../../domain/permits/kept-data.js';
 import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
 import { memberName } from '../../daemons/supervise/this-member.js';
+import { keepOwnRole } from '../../setup/roles/own-role.js';
 
 export const run: Command<'rejoin'> = async (context) => {
   const { config, flags, signal, stdout, stderr } = context;
@@ -112,6 +113,7 @@ export const run: Command<'rejoin'> = async (context) => {
       {
         what: 'start PgBouncer',
         run: async () => {
+          await keepOwnRole({ ...access, system, signal }, host.name);
           await system.succeeds('systemctl', ['try-restart', 'pgcm-proxy']);
           await startBouncer(system, 'database', config['postgres-port'], signal);
           await acceptHosts(system);

@@ -36,6 +36,7 @@ export const commandNames = [
   'cluster-config',
   'vip',
   'listen',
+  'roles',
   'leave',
   'remove',
   'renew',

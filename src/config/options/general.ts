@@ -1,4 +1,4 @@
-import { boolean, choice, integer, list, majorVersion, path, secret } from '../kinds.js';
+import { boolean, choice, integer, list, majorVersion, path, secret, text } from '../kinds.js';
 import { clientAddress, hostText, optionalIPv4 } from '../network-kinds.js';
 import { commandNames, looking } from './commands.js';
 import { byCommand, option, pemFile, passwordFile } from './declare.js';
@@ -64,6 +64,14 @@ export const generalOptions = {
     default: 5,
     commands: ['token'],
     explain: 'How many hosts may join with the new token.',
+  }),
+  roles: option({
+    kind: list(text({ empty: 'refused' }, 'ROLE'), { distinct: true, empty: 'allowed' }),
+    default: [],
+    commands: ['token'],
+    explain:
+      'With app: the roles that the new hosts serve. * stands for all ordinary roles, which they get without this ' +
+      'option. A privileged role must be named. To change the list later, run: pgcm roles HOST ROLE...',
   }),
 
   existing: option({

@@ -237,7 +237,7 @@ function clientList(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): Pr
   return {
     file,
     admin: { name: config['pgbouncer-user'], secret: config['pgbouncer-password'] },
-    ask: (primary, signal) => loginTo(primary).step(signal, askClients),
+    ask: (primary, signal) => loginTo(primary).step(signal, (session) => askClients(session, user)),
     logOut() {
       round?.close();
       round = undefined;

@@ -62,13 +62,15 @@ export interface MemberAdapters extends Pick<MemberOptions, PassedOn> {
   readonly collations: MemberOptions['sorting']['collations'];
   readonly countReaders: MemberOptions['readers']['count'];
   readonly disconnect: RemovalsOptions['disconnect'];
+  readonly roles?: RemovalsOptions['roles'];
   readonly onKeys?: CoordinationStoreOptions['onKeys'];
   readonly operations: Omit<MemberOptions['operations'], 'store' | 'journal' | 'hosts'>;
 }
 
 /** Adds the configuration and the stores in etcd to the adapters of a member. */
 export function wireMember(config: ConfigOf<'supervise'>, adapters: MemberAdapters): MemberOptions {
-  const { etcd, vitals, build, apiOf, collations, countReaders, disconnect, onKeys, ...rest } = adapters;
+  const { etcd, vitals, build, apiOf, collations, countReaders, disconnect, roles, onKeys, ...rest } =
+    adapters;
   const { self, server, memory, log } = rest;
   const lock = new EtcdLockView(etcd, config['etcd-postgres-master-key']);
   const coordination = coordinationStore(etcd, config, log, onKeys);
@@ -82,6 +84,7 @@ export function wireMember(config: ConfigOf<'supervise'>, adapters: MemberAdapte
       server,
       coordination,
       disconnect,
+      roles,
       log,
       stateDirectory: config['agent-state-dir'],
       hosts: hostStore({ etcd, log }),

@@ -51,6 +51,7 @@ import { buildId } from '../../util/version.js';
 import type { MemberOptions } from '../../member/options.js';
 import { wireMember } from './member-wiring.js';
 import { hostSize } from '../../adapters/postgres/settings/host-size.js';
+import { hostRoleKeeper } from './host-roles.js';
 
 type NativeConfig = ConfigOf<'supervise'>;
 
@@ -140,6 +141,7 @@ export async function nativeOptions(
     lastKnown: new LastKnownFile(stateDirectory, config['postgres-timeout']),
     replication: new PostgresReplication(local),
     disconnect: (standbys, signal) => disconnectStandbys(local, standbys, signal),
+    roles: config['api-tls-cert'] === places.cert ? hostRoleKeeper(etcd, options.local, log) : undefined,
     onKeys: (kvs) => recovery?.keeper?.see(kvs),
     memory: {
       read: seenRecord(stateDirectory, config['postgres-timeout']),

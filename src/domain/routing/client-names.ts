@@ -1,3 +1,5 @@
+import { HOST_ROLE } from '../cluster/host-logins.js';
+
 /** Which roles and databases clients cannot use through PgBouncer, because of their names. */
 
 export const shutOutReasons = [
@@ -70,5 +72,5 @@ export const RESERVED_NAMES = `
   UNION ALL
   SELECT rolname::text, 'own-prefix' FROM pg_roles
   WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication AND rolname ~ '^pgcm'
-    AND rolname NOT IN ('pgcm', 'pgcm_proxy', current_user)
+    AND rolname NOT IN ('pgcm', 'pgcm_proxy', current_user) AND rolname !~ '${HOST_ROLE.source}'
   ORDER BY 2, 1`;

@@ -17,6 +17,7 @@ import { WakeUp } from '../../util/tasks/wake-up.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
 import { onBeat } from '../../util/time/beat.js';
+import type { HostRoleKeeper } from './host-role-keeper.js';
 
 export interface RemovalsOptions {
   readonly self: ListedMember;
@@ -26,6 +27,8 @@ export interface RemovalsOptions {
   /** Whether this host has taken part in the cluster before. */
   readonly wasMember: (signal: AbortSignal) => Promise<boolean>;
   readonly disconnect: (standbys: readonly FormerStandby[], signal: AbortSignal) => Promise<void>;
+  /** Only in a cluster from `pgcm init`. */
+  readonly roles?: HostRoleKeeper | undefined;
   /** The option agent-state-dir. Used only in messages. */
   readonly stateDirectory: string;
   readonly log: Log;
@@ -116,7 +119,12 @@ export class Removals implements Service {
       this.#pass();
       this.#wake.now();
     };
-    await Promise.all([this.#options.hosts.follow(onRecords, signal), this.#enforce(signal)]);
+    const { hosts, roles } = this.#options;
+    await Promise.all([
+      hosts.follow(onRecords, signal),
+      roles?.follow(() => this.#wake.now(), signal),
+      this.#enforce(signal),
+    ]);
   }
 
   /** Call this when nothing else acts on PostgreSQL any more. */
@@ -129,7 +137,7 @@ export class Removals implements Service {
     let hasStopped = false;
     const enforce = async (): Promise<void> => {
       if (!this.#isRemoved) {
-        await this.#keepOthersOut(signal);
+        await this.#keepOthersOut(signal).finally(() => this.#keepRoles(signal));
       } else if (!hasStopped) {
         await this.stopIfRemoved(signal);
         hasStopped = true;
@@ -144,13 +152,22 @@ export class Removals implements Service {
     });
   }
 
+  get #isPrimary(): boolean {
+    const { reports = [] } = this.#coordination ?? {};
+    return reports.some(({ name, primaryOf }) => name === this.#options.self.name && primaryOf !== 0);
+  }
+
+  async #keepRoles(signal: AbortSignal): Promise<void> {
+    if (this.#records !== undefined) await this.#options.roles?.keep(this.#records, this.#isPrimary, signal);
+  }
+
   async #keepOthersOut(signal: AbortSignal): Promise<void> {
-    const { self, hosts, disconnect } = this.#options;
-    const { members: listed = [], reports = [] } = this.#coordination ?? {};
+    const { hosts, disconnect } = this.#options;
+    const { members: listed = [] } = this.#coordination ?? {};
     for (const member of listed) {
       if (isRemovedHost(this.records, member.host)) await hosts.unlist(member, signal);
     }
-    if (!reports.some(({ name, primaryOf }) => name === self.name && primaryOf !== 0)) return;
+    if (!this.#isPrimary) return;
     const former = this.records.removed.flatMap(({ kind, name, address }): readonly FormerStandby[] => {
       if (kind !== 'database') return [];
       const successor = this.members?.find((one) => slotOf(one.name) === slotOf(name));

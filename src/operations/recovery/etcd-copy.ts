@@ -5,8 +5,9 @@ import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { EtcdAdmin } from '../../adapters/etcd/admin.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { isDenied } from '../../adapters/etcd/client/failure.js';
 import type { KeyValue } from '../../adapters/etcd/client/kv.js';
-import { keys } from '../../adapters/etcd/stores/keys.js';
+import { keys, loginKeys } from '../../adapters/etcd/stores/keys.js';
 import { replaceDurably } from '../../adapters/postgres/files.js';
 import { isAppIdentity } from '../../setup/join/app-names.js';
 import { parseStored, withFormat } from '../../setup/stored-file.js';
@@ -45,7 +46,12 @@ const COPIED = [keys.coordination, keys.journal, keys.history, keys.repositories
 export async function copyKeys(etcd: Etcd, signal: AbortSignal): Promise<StoredKeys> {
   const ranges = [{ key: keys.entitlement }, ...COPIED.map((prefix) => ({ prefix }))];
   const found = await Promise.all(ranges.map((range) => etcd.readTogether(range, signal)));
-  return found
+  // A cluster that was set up by hand has no such keys, and its roles in etcd have no right on them.
+  const logins = await etcd.getPrefix(loginKeys.all, signal).catch((error: unknown) => {
+    if (!isDenied(error)) throw error;
+    return { kvs: [] };
+  });
+  return [...found, logins]
     .flatMap(({ kvs }) => kvs.filter(({ lease }) => lease === 0n))
     .sort((a, b) => Number(a.modRevision - b.modRevision))
     .map(({ key, value }) => [key, value.toString()]);

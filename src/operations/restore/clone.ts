@@ -8,6 +8,7 @@ import { whileOpen } from './databases.js';
 import type { SeparateServer } from './separate-server.js';
 import { without } from '../../domain/operations/spec.js';
 import { CLONE_SETTING, NO_ARCHIVE } from '../../domain/backup/backup.js';
+import { HOST_ROLE } from '../../domain/cluster/host-logins.js';
 
 /** Keeps a clone from acting as the cluster that it is a copy of. Each function returns what the administrator must know. */
 
@@ -24,16 +25,19 @@ const SUBSCRIPTIONS = `SELECT format('ALTER SUBSCRIPTION %I DISABLE; ALTER SUBSC
 
 const DATABASES = 'SELECT datname::text AS name FROM pg_database WHERE datconnlimit <> -2 ORDER BY 1';
 
-/** `pgcm init` gives pgcm_proxy a new password later. */
-const OWN_ROLES = `SELECT rolname::text AS name FROM pg_authid WHERE rolname IN ('pgcm_proxy', 'pgcm_import')`;
+/** The primary creates the roles of the clone's own hosts later. */
+const OWN_ROLES = `SELECT rolname::text AS name FROM pg_authid
+  WHERE rolname IN ('pgcm_proxy', 'pgcm_import') OR rolname ~ '${HOST_ROLE.source}'`;
 
 /** A source that was set up by hand lacks what the clone's running proxies need. The primary adds the other grants. */
 const ADMIT_PROXIES = `
-  DO $$ BEGIN IF to_regrole('pgcm_proxy') IS NULL THEN CREATE ROLE pgcm_proxy LOGIN; END IF; END $$;
+  DO $$ BEGIN IF to_regrole('pgcm_proxy') IS NULL THEN CREATE ROLE pgcm_proxy; END IF; END $$;
   ${CREATE_CLIENTS_FUNCTION}
   GRANT CONNECT ON DATABASE postgres TO pgcm_proxy;
-  GRANT USAGE ON SCHEMA pgcm TO pgcm_proxy;
-  GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy`;
+  GRANT USAGE ON SCHEMA pgcm TO pgcm_proxy`;
+
+/** For a clone of an earlier release, whose hosts still share this login. */
+const SHARE_LOGIN = 'ALTER ROLE pgcm_proxy LOGIN; GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy';
 
 /** The hash of each role's password, or NULL. The names and the hashes are quoted for SQL. */
 export type RolePasswords = ReadonlyMap<string, string>;
@@ -74,7 +78,10 @@ export async function detachDatabases(
   };
   for (const database of await names(DATABASES))
     await whileOpen(server, database, signal, () => detach(database));
-  if (own.has('pgcm_proxy')) await server.query(writing(ADMIT_PROXIES), signal);
+  if (own.has('pgcm_proxy')) {
+    const login = own.get('pgcm_proxy') === 'NULL' ? 'ALTER ROLE pgcm_proxy NOLOGIN' : SHARE_LOGIN;
+    await server.query(writing(`${ADMIT_PROXIES}; ${login}`), signal);
+  }
   for (const role of await names(OWN_ROLES))
     await server.query(writing(`ALTER ROLE ${role} PASSWORD NULL`), signal);
   const restored = await readPasswords((sql) => server.query(sql, signal));

@@ -13,6 +13,8 @@ import { withoutOwnSettings } from '../takeover/own-settings.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { stateIn } from '../../util/files/state-reader.js';
 import { slotNames } from '../../adapters/postgres/slots/slots.js';
+import { HOST_ROLE_NAMES } from '../../adapters/postgres/roles/host-roles.js';
+import { withHostRoles } from '../../domain/cluster/host-logins.js';
 
 type Server = Pick<ClusterSecrets, 'postgres' | 'place'>;
 
@@ -36,7 +38,7 @@ export async function restoreSettings(system: System, secrets: ClusterSecrets): 
   const data = place.dataDirectory;
   const rules = takeover === undefined ? [] : ownRules(takeover);
   await editAsPostgres(system, await configured(system, secrets, 'hba_file'), (text) =>
-    withoutOwnRules(text, rules),
+    withoutOwnRules(text, [...rules, ...rules.map(withHostRoles)]),
   );
   await editAsPostgres(system, configFileOf(secrets), withoutInclude);
   const [auto, now] = [join(data, 'postgresql.auto.conf'), await readSettings(data)];
@@ -81,7 +83,7 @@ export async function dropOwnRoles({ system, secrets, note }: Tidying): Promise<
       note(`${what} stays: ${describeError(error)}`);
     }
   };
-  const functions = 'pgcm.clients(), pgcm.client_rules(), pgcm.timeline_history()';
+  const functions = 'pgcm.served_clients(), pgcm.clients(), pgcm.client_rules(), pgcm.timeline_history()';
   await drop('The schema pgcm', `DROP FUNCTION IF EXISTS ${functions}; DROP SCHEMA IF EXISTS pgcm`);
   // Earlier releases did not note whether a server that they took over already had the role `replicator`.
   const isOwn = secrets.takeover !== undefined || secrets.place.dataDirectory.endsWith('/pgcm');
@@ -92,6 +94,7 @@ export async function dropOwnRoles({ system, secrets, note }: Tidying): Promise<
   const { sharesRole } = secrets.takeover ?? { sharesRole: false };
   for (const role of [
     ...(isOwn ? [standbyUserOf(secrets)] : []),
+    ...((await run(HOST_ROLE_NAMES)).match(/\S+/g) ?? []),
     'pgcm_proxy',
     ...(sharesRole === true ? [] : ['pgcm']),
   ]) {

@@ -38,6 +38,9 @@ import { requireVolume } from '../../adapters/postgres/disk/volume.js';
 import { describePlace } from './first-place.js';
 import { prepareDataFolder } from '../programs/data-place.js';
 import { worldReadable } from '../system.js';
+import { memberLogin } from '../roles/own-login.js';
+import { isSetUp, takeOwnRole } from '../roles/own-role.js';
+import { asProxy } from '../roles/primary-login.js';
 
 /**
  * The steps of `pgcm init`. They create a cluster with this host as its first member.
@@ -148,6 +151,8 @@ export async function initSteps(
       what: 'start PgBouncer',
       run: async () => {
         await inheritAccess(system, host, secrets);
+        if (!(await isSetUp(system)))
+          await asProxy(endpoints, given, (proxy) => takeOwnRole(proxy, memberLogin(proxy, host.name)));
         await startBouncer(system, 'database', port, signal, given.listen);
         await waitForProxy(endpoints, given);
       },

@@ -13,6 +13,7 @@ import { PROTECT_PASSWORDS, psqlCommand, sql } from '../programs/postgres.js';
 import type { System } from '../system.js';
 import type { FromBackup } from './init-options.js';
 import { isFromBackup, readInheritance } from './restored.js';
+import { DISOWN_HOST_ROLES } from '../../adapters/postgres/roles/host-roles.js';
 
 /** A kit can be older than a change of a password. So its passwords count only if the old cluster's hashes confirm them. */
 
@@ -21,7 +22,7 @@ const hashOf = (system: System, { place }: ClusterSecrets, role: string): Promis
   sql(system, place, `SELECT ${LOGIN_HASH} FROM pg_authid WHERE rolname = '${role}'`);
 
 /**
- * Gives pgcm's roles new passwords, unless the stored ones were the old cluster's last. `createRoles` must follow.
+ * Gives pgcm's roles new passwords, unless the stored ones were the old cluster's last, and shuts out its hosts. `createRoles` must follow.
  * @param endsEarly a password may have been replaced after the end of this data, so the repository's record decides
  */
 export async function renewOutdatedPasswords(
@@ -37,11 +38,10 @@ export async function renewOutdatedPasswords(
     const last = recorded === undefined ? await hashOf(system, stored, role) : (recorded[role] ?? '');
     return isScramHashOf(password, last) ? password : newPassword();
   };
-  const { standby, proxy, app } = stored.passwords;
+  const { standby, app } = stored.passwords;
   const passwords = {
     ...stored.passwords,
     standby: await confirmedOrNew(standbyUserOf(stored), standby),
-    proxy: await confirmedOrNew('pgcm_proxy', proxy),
     // Applications use this role, so pgcm chooses its password only if it has to create it.
     app: (await hashOf(system, stored, 'app')) === '' ? newPassword() : app,
   };
@@ -54,8 +54,7 @@ export async function renewOutdatedPasswords(
       stored.place,
       `SET synchronous_commit = local; ${PROTECT_PASSWORDS} ALTER ROLE "${standbyUserOf(stored)}" PASSWORD '${passwords.standby}'`,
     );
-  // An interrupted run may have started the proxy, which reads its password only once.
-  await system.run('systemctl', ['try-restart', 'pgcm-proxy']);
+  await sql(system, stored.place, `SET synchronous_commit = local; ${DISOWN_HOST_ROLES}`);
   return secrets;
 }
 
@@ -74,16 +73,13 @@ export async function passwordNews(
   if (secrets === undefined || !(await isFromBackup(system))) return { notes: [] };
   const { passwords, place, takeover } = secrets;
   const ofKit = (backup?.isClone === false ? backup.secrets?.passwords : undefined) ?? passwords;
-  const renewed = [
-    ...(ofKit.standby === passwords.standby ? [] : [standbyUserOf(secrets)]),
-    ...(ofKit.proxy === passwords.proxy ? [] : ['pgcm_proxy']),
-  ];
+  const renewed = ofKit.standby === passwords.standby ? [] : [standbyUserOf(secrets)];
   const saveKit = `These roles have new passwords, because those in the kit may have been replaced: ${renewed.join(', ')}. Save a new kit: pgcm backup kit > pgcm-kit.json`;
   const notes = renewed.length === 0 ? [] : [saveKit];
-  const keepsAny = backup?.isClone === false && renewed.length < 2 && backup.secrets !== undefined;
+  const keepsAny = backup?.isClone === false && renewed.length === 0 && backup.secrets !== undefined;
   if (keepsAny && backup.endsEarly && (await readInheritance(system)).hashes === undefined)
     notes.push(
-      `The repository does not say whether the passwords of ${standbyUserOf(secrets)} and pgcm_proxy were changed after the restored time. If they were, change them again`,
+      `The repository does not say whether the password of ${standbyUserOf(secrets)} was changed after the restored time. If it was, change it again`,
     );
   if (takeover?.createsApp === false || isScramHashOf(passwords.app, await hashOf(system, secrets, 'app')))
     return { notes };

@@ -27,6 +27,7 @@ import { ask, isSupervised, lookAgain, note, startUnmanaged, SUPERVISE, type Mov
 import { jobGate } from '../../adapters/etcd/stores/operations/job-gate.js';
 import { moveJob } from '../../domain/operations/jobs.js';
 import { pooledEndpoint } from '../programs/endpoints.js';
+import { NEXT_PASSWORD } from '../roles/own-role.js';
 
 export interface MovingBack extends Moving {
   /** As it will be once this run has turned it. */
@@ -188,6 +189,7 @@ const OWN_FILES = [
     places.postgresSettings,
     places.standbyPassfile,
     places.proxyPassword,
+    NEXT_PASSWORD,
     places.bouncerPassword,
   ],
   ...[

@@ -1,5 +1,10 @@
 import { bouncerPassword } from './bouncer.js';
-import { standbyUserOf, writeSecrets, type ClusterSecrets } from '../certificates/cluster-secrets.js';
+import {
+  newPassword,
+  standbyUserOf,
+  writeSecrets,
+  type ClusterSecrets,
+} from '../certificates/cluster-secrets.js';
 import type { OptionValues } from '../option-values.js';
 import { databaseHostConfig, postgresSettings } from './configuration.js';
 import type { Host } from '../host.js';
@@ -33,9 +38,10 @@ export async function configureDatabaseHost(
 }
 
 export async function writePasswordFiles(system: System, secrets: ClusterSecrets): Promise<void> {
-  const { standby, proxy } = secrets.passwords;
+  const { standby } = secrets.passwords;
   await system.write(places.standbyPassfile, `*:*:*:${standbyUserOf(secrets)}:${standby}\n`, onlyPostgres);
-  await system.write(places.proxyPassword, `${proxy}\n`, groupReadable);
+  // The configuration names this file. The host's role gets its password later.
+  await system.create(places.proxyPassword, `${newPassword()}\n`, groupReadable);
   await writeAppPassfile(system, secrets.passwords);
 }
 

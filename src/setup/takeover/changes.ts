@@ -87,7 +87,7 @@ function databaseChanges({ takeover: { standbyUser, createsApp, sharesRole } }: 
     sharesRole === true
       ? 'let your role pgcm monitor the server, with its present password and rules'
       : 'create the role pgcm, which has no password, and may monitor the server',
-    'create the role pgcm_proxy, which gives the password hashes of ordinary roles to the PgBouncer of each host',
+    'create the group pgcm_proxy, and in it a role for each host, which gives the password hashes of ordinary roles to its PgBouncer',
     "create the schema pgcm in the database postgres, for pgcm's functions",
     'let these roles connect to the database postgres, and grant them what they need of pg_catalog there if PUBLIC lacks it',
     ...(createsApp ? ['create the role app, and the empty database app'] : []),

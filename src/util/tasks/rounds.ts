@@ -41,7 +41,7 @@ export const superviseRounds = {
   login: 5_000,
   /** Checks that PgBouncer answers. */
   bouncers: 5_000,
-  /** The primary looks for removed hosts among its standbys. */
+  /** The primary looks for removed hosts among its standbys, and logs in to compare the hosts' roles with etcd. */
   removals: 5_000,
   /** With another cluster manager: brings back a primary that a dead switchover has stopped. */
   orphanedPrimary: 5_000,

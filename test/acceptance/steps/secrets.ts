@@ -33,7 +33,7 @@ const serialAt = (hosts: Hosts, host: ReadmeHost, port: number): Promise<string>
 const serialOf = (hosts: Hosts, host: ReadmeHost): Promise<string> =>
   hosts.check(host, 'openssl x509 -serial -noout -in /etc/pgcm/tls/host.crt');
 
-async function changePassword(hosts: Hosts, role: string, key: 'standby' | 'proxy' | 'app'): Promise<void> {
+async function changePassword(hosts: Hosts, role: string, key: 'standby' | 'app'): Promise<void> {
   const secrets = await hosts.check('pg01', 'cat /etc/pgcm/join/secrets.json');
   const [old, next] = [clusterSecrets.parse(JSON.parse(secrets)).passwords[key], newPassword()];
   const input = `alter role ${role} password '${next}'`;
@@ -70,7 +70,13 @@ export async function renewOwn(hosts: Hosts): Promise<void> {
         }
       }
       await changePassword(hosts, 'replicator', 'standby');
-      await changePassword(hosts, 'pgcm_proxy', 'proxy');
+      for (const host of ['app1', 'pg02'] as const) {
+        const old = (await hosts.check(host, 'cat /etc/pgcm/proxy-password')).trim();
+        await hosts.check(host, 'openssl rand -hex 24 >/etc/pgcm/proxy-password && pgcm update-setup');
+        const user = `$(sed -n 's/^probe-user = "\\(.*\\)"/\\1/p' /etc/pgcm/config.toml)`;
+        const login = `PGPASSWORD=${old} psql -Xc '' -h ${await primaryOf(hosts)} -U ${user} postgres`;
+        assert.match((await hosts.run(host, login)).stderr, /authentication failed for user "pgcm_host_/);
+      }
       await switchOver(hosts, 'pg01');
     },
     { on: ['app1', 'pg02'] },

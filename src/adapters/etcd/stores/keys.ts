@@ -62,6 +62,13 @@ export const hostKeys = {
   removed: `${keys.coordination}hosts/removed/`,
 } as const;
 
+/** The role of each host in PostgreSQL. These keys have password hashes, so application hosts must not read them. */
+export const loginKeys = {
+  all: '/pgcm/logins/',
+  hosts: '/pgcm/logins/hosts/',
+  sharedClosed: '/pgcm/logins/shared-closed',
+} as const;
+
 export const vipKeys = {
   all: `${keys.coordination}vip/`,
   address: `${keys.coordination}vip/address`,

@@ -5,7 +5,7 @@ import { MAX_PRIORITY, type Spec } from '../../../../domain/operations/spec.js';
 import { MEMBER_NAME } from '../../../../domain/replication/entitlement.js';
 import type { Etcd } from '../../client/client.js';
 import { choice, count, decimal, flag, list, object, text } from '../json-record.js';
-import { keys, moveInKey, operationKeys } from '../keys.js';
+import { keys, loginKeys, moveInKey, operationKeys } from '../keys.js';
 import { clusterSpec } from '../operations/operation-records.js';
 import { changeRecord, readRecord, type WriteGate } from '../put-record.js';
 import { StoredRecord } from '../stored-record.js';
@@ -82,7 +82,7 @@ export class EtcdMoveInStore {
   /** Deletes what only a native cluster has. The route and the proxies stay, because clients depend on them. */
   async forgetCluster(signal: AbortSignal): Promise<void> {
     await this.#delete(keys.entitlement, signal);
-    for (const prefix of [keys.coordination, keys.journal, keys.repositories]) {
+    for (const prefix of [keys.coordination, keys.journal, keys.repositories, loginKeys.all]) {
       for (const { key } of (await this.#etcd.getPrefix(prefix, signal)).kvs) {
         if (key !== moveInKey) await this.#delete(key, signal);
       }

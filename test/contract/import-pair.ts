@@ -48,7 +48,9 @@ export function sortedDump(
     encoding: 'utf8',
     maxBuffer: 2 ** 28,
   })
+    .replace(/^CREATE EVENT TRIGGER pgcm_import [^;]*;/m, '')
     .split('\n')
+    .filter((line) => !/^(ALTER EVENT TRIGGER pgcm_import |GRANT .* TO pgcm_import_worker;)/.test(line))
     .filter(
       (line) =>
         !/^(--|$|\\(un)?restrict|CREATE TRIGGER pgcm_import |ALTER TABLE .* ENABLE ALWAYS TRIGGER pgcm_import;)/.test(

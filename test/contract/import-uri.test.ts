@@ -17,7 +17,6 @@ const BOUND = 'sslmode=require&channel_binding=require';
 const COPIED: Omit<ImportState, 'source'> = {
   id: 'a',
   access: 'a',
-  boundMembers: ['pg01'],
   databases: [{ name: 'shop', admitted: [] }],
   stage: 'ready',
   side: 'source',
@@ -61,6 +60,10 @@ describe('the check of the server in a pasted URI', () => {
     return { ...access, warned: warnings.join('\n') };
   }
 
+  /** The name localhost counts as a member's. */
+  const readByAddress = (): Promise<ImportAccess> =>
+    read(`${BOUND}&sslrootcert=${write('ca', cert)}`, { host: '127.0.0.1' });
+
   before(async () => {
     pair = await ImportPair.start();
     write('server.crt', cert);
@@ -71,47 +74,33 @@ describe('the check of the server in a pasted URI', () => {
   beforeEach(async () => {
     await pair.ask('source', `ALTER ROLE mover PASSWORD 'm'`);
     await useMethods('scram-sha-256');
+    process.env['SSL_CERT_FILE'] = write('bundle', cert);
   });
   after(() => pair.stop());
 
-  it("checks CA and name for ssl=true, or warns if this host's CAs do not vouch for the source", async () => {
+  it("checks CA and name for ssl=true and for channel binding, or refuses if this host's CAs do not vouch for the source", async () => {
     for (const others of [rootCertificates.slice(0, 1), rootCertificates])
-      for (const [own, host, tls] of [
-        [cert, 'localhost', 'verify-full'],
-        [cert, '127.0.0.1', 'require'],
-        ['', 'localhost', 'require'],
-      ] as const) {
-        process.env['SSL_CERT_FILE'] = write('bundle', [...others, own].join('\n'));
-        const { source, obstacles, warned } = await read('ssl=true', { host });
-        assert.deepEqual([source.tls, obstacles], [tls, []], warned);
-        assert.match(warned, tls === 'require' ? /ssl=true.*is not verified/s : /^$/);
+      for (const query of ['ssl=true', BOUND]) {
+        process.env['SSL_CERT_FILE'] = write('bundle', [...others, cert].join('\n'));
+        const { source, obstacles, warned } = await read(query);
+        assert.deepEqual([source.tls, obstacles, warned], ['verify-full', [], '']);
+        await assert.rejects(read(query, { host: '127.0.0.1' }), /demands a verified source/);
+        write('bundle', others.join('\n'));
+        await assert.rejects(read(query), /demands a verified source/);
       }
   });
 
   for (const method of ['trust', 'password', 'md5'])
-    it(`warns of the method ${method} at the start, and refuses it later`, async () => {
-      const { source } = await read(BOUND);
+    it(`refuses the method ${method}, at the start and later`, async () => {
       await pair.ask('source', `SET password_encryption = md5; ALTER ROLE mover PASSWORD 'm'`);
       await useMethods(method);
       // If this password were sent, the error would be that it is wrong.
-      pair.login = { source, password: 'wrong' };
-      pair.state = { ...COPIED, source };
-      assert.match(
-        await pair.run('switch').finally(() => (pair.state = undefined)),
-        /^refused.*does not use channel binding/,
-      );
-      const access = await read(BOUND, { host: '127.0.0.1' });
-      assert.match(access.warned, /without channel binding.*is not verified/s);
-      pair.login = access;
-      assert.match(await pair.run('check'), /^done/);
+      pair.login = await read(BOUND, { password: 'wrong' });
+      const refused = /^refused.*does not use channel binding/;
+      assert.match(await pair.run('copy'), refused);
+      pair.state = { ...COPIED, source: pair.login.source };
+      assert.match(await pair.run('switch').finally(() => (pair.state = undefined)), refused);
     });
-
-  it('warns that channel binding needs TLS', async () => {
-    assert.match(
-      (await read('sslmode=disable&channel_binding=require')).warned,
-      /needs TLS.*is not verified/s,
-    );
-  });
 
   it('keeps channel binding after a wrong reading of the password, and beside a role that needs none', async () => {
     await useMethods('scram-sha-256', 'trust');
@@ -119,60 +108,30 @@ describe('the check of the server in a pasted URI', () => {
     assert.deepEqual([source.binding, password, obstacles], ['require', 'm', []]);
   });
 
-  it("warns and goes on if the primary meets another method than the command's host", async () => {
-    const access = await read(BOUND, { host: '127.0.0.1' });
-    await useMethods('password');
-    const warned = /^done.*without channel binding.*is not verified/s;
-    pair.login = { source: access.source, password: access.password };
-    pair.databases = [];
-    assert.match(await pair.run('check'), warned);
-    pair.login = access;
-    assert.match(await pair.run('copy'), warned);
-    assert.equal(await pair.trouble(), '');
-    assert.match(await pair.run('switch', 'one-way', 'dry-run'), /^done/);
-    assert.match(await pair.run('cancel'), /^cancelled/);
-    pair.state = undefined;
-  });
-
-  it('lets each new primary try channel binding once, and never takes it from one that has had it', async (t) => {
+  it('keeps channel binding on a new primary, unless release 0.6.0 has exempted that', async (t) => {
     t.after(async () => {
       await useMethods('scram-sha-256');
       await pair.run('cancel');
       [pair.state, pair.member] = [undefined, 'pg01'];
     });
-    const isBound = (): Promise<unknown> =>
-      pair.ask('cluster', `SELECT subconninfo ~ 'channel_binding' FROM pg_subscription`);
-    const status = (): string => importFindings(pair.state)[0]?.text ?? '';
-    pair.login = await read(BOUND, { host: '127.0.0.1' });
+    pair.login = await readByAddress();
     assert.match(await pair.run('copy'), /^done/);
     pair.member = 'pg02';
-    await pair.trouble();
-
-    // A login that fails for another reason decides nothing.
-    pair.member = 'pg03';
-    await useMethods('reject');
-    assert.match(String(await pair.trouble()), /cannot reach/);
-    assert.doesNotMatch(status(), /binding/);
     await useMethods('password');
-    await pair.trouble();
-    assert.equal(await isBound(), false);
-    assert.match(status(), /without channel binding on pg03.*not verified/);
-    pair.psql('INSERT INTO t VALUES (2)');
-    assert.match(await pair.run('switch', 'one-way', 'dry-run'), /^done/);
-    // With the same access, this is a copy that goes on after an interruption.
-    assert.match(await pair.run('copy'), /^done/);
+    assert.match(String(await pair.trouble()), /does not use channel binding/);
+    assert.match(await pair.run('copy'), /^(refused|stopped).*does not use channel binding/s);
+    assert.equal(
+      await pair.ask('cluster', `SELECT subconninfo ~ 'channel_binding' FROM pg_subscription`),
+      true,
+    );
 
-    for (const member of ['pg01', 'pg02']) {
-      pair.member = member;
-      assert.match(String(await pair.trouble()), /does not use channel binding/);
-      assert.equal(await isBound(), true);
-      assert.match(await pair.run('copy'), /^(refused|stopped).*does not use channel binding/s);
-    }
+    pair.state = { ...(pair.state ?? assert.fail()), unboundMembers: ['pg02'] };
+    assert.match(importFindings(pair.state)[0]?.text ?? '', /without channel binding on pg02/);
+    assert.match(await pair.run('cancel'), /^cancelled/);
   });
 
   it('copies and switches with channel binding', async () => {
-    const access = await read(BOUND, { host: '127.0.0.1' });
-    assert.match(access.warned, /^PgBouncer has no channel binding.*$/);
+    const access = await readByAddress();
     pair.login = access;
     assert.match(await pair.run('copy'), /^done/);
     assert.match(

@@ -68,6 +68,20 @@ describe('the source of an import', () => {
     }
   });
 
+  it('is refused if pgcm would do less than the URI demands', () => {
+    for (const query of [
+      'ssl=true&sslmode=disable',
+      'sslmode=disable&channel_binding=require',
+      'ssl=verify-full',
+      'gssencmode=require',
+      'channel_binding=required',
+      'sslmode=require&sslmode=verify-full',
+      'channel_binding=prefer&channel_binding=require',
+      'require_auth=scram-sha-256',
+    ])
+      assert.throws(() => parseSource(`postgresql://a@h/db?${query}`), { code: 'usage' }, query);
+  });
+
   it("is stored with the members' trials of channel binding", () => {
     const state = { ...STATE, boundMembers: ['pg01'], unboundMembers: ['pg02'] };
     assert.deepEqual(importRecord.parse(Buffer.from(importRecord.stored(state)), ''), state);

@@ -34,8 +34,9 @@ async function act(context: CommandContext<'import'>, opened: Opened, action: Im
     words: [, uri, ...databases] = [],
   } = context;
   // In a configuration file, these would be a consent to every future import.
-  const isTyped = (name: 'one-way' | 'accept-new-types' | 'accept-differences' | 'sql' | 'force'): boolean =>
-    config[name] && typed.has(name);
+  const isTyped = (
+    name: 'one-way' | 'accept-new-types' | 'accept-differences' | 'accept-functions' | 'sql' | 'force',
+  ): boolean => config[name] && typed.has(name);
   const wish: Wish = {
     kind: 'import',
     summary: `import ${action}`,
@@ -44,6 +45,7 @@ async function act(context: CommandContext<'import'>, opened: Opened, action: Im
     isOneWay: isTyped('one-way'),
     acceptsNewTypes: isTyped('accept-new-types'),
     acceptsDifferences: isTyped('accept-differences'),
+    acceptsFunctions: isTyped('accept-functions'),
     wantsScript: isTyped('sql'),
     isForced: isTyped('force'),
     maxPause: config['max-pause'],

@@ -53,7 +53,7 @@ export interface ImportState {
   /** The id of the `ImportAccess`. */
   readonly access: string;
   readonly source: ImportSource;
-  /** The members that have logged in with the channel binding of `source`, and those that go on without it. */
+  /** Only from release 0.6.0: the members that have logged in with the channel binding of `source`, and those that go on without it. */
   readonly boundMembers?: readonly string[] | undefined;
   readonly unboundMembers?: readonly string[] | undefined;
   readonly databases: readonly ImportedDatabase[];

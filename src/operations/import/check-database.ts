@@ -5,9 +5,9 @@ import { privilegeRules, OBSTACLE_RULES, NOTE_RULES, type SourceRule, KEYLESS_TA
 import { databaseIn, propertiesOf } from './databases.js';
 import { publicationsOn } from './tables/publications.js';
 import type { ImportServer } from './servers.js';
-import { OWN, rejectionOf, type ImportServers, ident, some } from './servers.js';
+import { OWN, rejectionOf, type ImportServers, ident } from './servers.js';
 import { renumberedTypes, typesWarning } from './schema/objects.js';
-import { EXPOSED_FUNCTIONS } from './schema/as-owner.js';
+import { asObstacle, exposures } from './confinement/exposure.js';
 import { describeChanged } from './schema/differences.js';
 import { jobsLeftBehind } from './tables/extension-rows.js';
 
@@ -41,13 +41,18 @@ export async function checkDatabase(
     ...(await applyRules(source, name, privilegeRules(ident(source.login.user)))),
     ...(await lackingInCluster(task, name)),
   ];
-  const unmatched = await unmatchedTables(source, name);
+  const exposed = await exposures(task, name);
+  const unaccepted = task.operation.acceptsFunctions ? [] : exposed.map(asObstacle);
+  // Even planning a query can run a table's functions.
+  const unmatched =
+    unaccepted.length > 0 ? new Map<string, ImportProblem>() : await unmatchedTables(source, name);
   const obstacles = [
     ...lacking,
+    ...unaccepted,
     ...(await applyRules(source, name, OBSTACLE_RULES, [...unmatched.keys()])),
     ...unmatched.values(),
   ];
-  const notes = [...(await applyRules(source, name, NOTE_RULES)), ...(await exposedFunctions(source, name))];
+  const notes = [...(await applyRules(source, name, NOTE_RULES)), ...(unaccepted.length > 0 ? [] : exposed)];
 
   const present = await databaseIn(cluster, name);
   const isTaken = present === 'used' || present === 'opened' || (present === 'copy' && !hasBegun);
@@ -62,7 +67,7 @@ export async function checkDatabase(
     });
   const types = await renumberedTypes(source, name);
   if (types.length > 0) notes.push({ text: typesWarning(types) });
-  if (isTaken || lacking.length > 0)
+  if (isTaken || lacking.length > 0 || unaccepted.length > 0)
     return {
       obstacles,
       notes: [...notes, { text: 'the schema is not rehearsed yet, so the next check may find more' }],
@@ -109,21 +114,6 @@ async function applyRules(
     );
   }
   return problems;
-}
-
-/** The note is a part of the operation's record in etcd. */
-const MAX_FUNCTIONS = 100;
-
-async function exposedFunctions(source: ImportServer, database: string): Promise<readonly ImportProblem[]> {
-  const names = await source.list(database, EXPOSED_FUNCTIONS);
-  if (names.length === 0) return [];
-  return [
-    {
-      text:
-        `the import can run these functions of ordinary roles as a superuser: ${some(names, MAX_FUNCTIONS)}. ` +
-        'Their owners could take over the cluster, and on the way back the source. Go on only if you trust these roles',
-    },
-  ];
 }
 
 const NO_SUCH_OPERATOR = '42883';

@@ -82,10 +82,10 @@ export async function copy(task: ImportTask, stored: ImportState | undefined): P
   const { state } = await task.store.change(
     {
       ...{ access: operation.target ?? '', stage: 'copying', side: 'source' },
-      // A copy that goes on after an interruption keeps what the members have found.
+      // A copy that goes on after an interruption keeps its way to log in.
       ...(earlier?.access !== operation.target && {
         source: access.source,
-        boundMembers: access.source.binding && [task.options.member],
+        boundMembers: undefined,
         unboundMembers: undefined,
       }),
       ...{

@@ -1,12 +1,22 @@
 import type { DropDatabasePermit, FoundDatabase } from '../../domain/permits/import-copy.js';
-import { ident, literal, OWN, some, type ImportServer, type ImportServers, rejectionOf } from './servers.js';
+import {
+  ident,
+  literal,
+  OWN,
+  some,
+  WORKER,
+  type ImportServer,
+  type ImportServers,
+  rejectionOf,
+} from './servers.js';
 import { FUNCTIONS, RELATIONS } from './schema/catalog.js';
 
 export async function databaseIn(cluster: ImportServer, name: string): Promise<FoundDatabase> {
   if (!(await cluster.has('postgres', 'pg_database WHERE datname = $1', name))) return 'missing';
   const admitted = await cluster.list(
     'postgres',
-    `SELECT grantee::regrole::text FROM pg_database, aclexplode(datacl) WHERE datname = $1 AND privilege_type = 'CONNECT'`,
+    `SELECT grantee::regrole::text FROM pg_database, aclexplode(datacl) WHERE datname = $1 AND privilege_type = 'CONNECT'
+       AND pg_get_userbyid(grantee) <> '${WORKER}'`,
     name,
   );
   if (admitted.includes(OWN)) return admitted.length === 1 ? 'copy' : 'opened';

@@ -5,8 +5,9 @@ import { givesUpCopies, mayDropDatabase, type DropDatabasePermit } from '../../d
 import { removeFile } from '../../util/files/folders.js';
 import { AUTHORITY_FILE } from './source/addresses.js';
 import { openingOf } from './rights/connect-rights.js';
+import { dismissWorker } from './confinement/worker.js';
 import { databaseIn, describeDropped, dropDatabase } from './databases.js';
-import { ident, OWN, reversed } from './servers.js';
+import { ident, OWN, reversed, WORKER } from './servers.js';
 import { setPatience, unpublish, unsubscribe } from './stream.js';
 import { flowsOf, type ImportEnding, type ImportTask } from './task.js';
 import { cleanUpAfterWorkers } from './tables/subscribed.js';
@@ -65,13 +66,14 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
       // Without the source, the cluster has the only copy of the schedules.
       await startSchedules(cluster, flow.database);
       await unwatchWrites(flow);
+      await dismissWorker(cluster, flow.database);
       await cluster.rows(
         flow.database,
         `DROP SCHEMA IF EXISTS ${OWN} CASCADE; REVOKE ALL ON DATABASE ${ident(flow.database)} FROM ${OWN}`,
       );
     }
   }
-  await cluster.rows('postgres', `DROP ROLE IF EXISTS ${OWN}`);
+  await cluster.rows('postgres', `DROP ROLE IF EXISTS ${OWN}, ${WORKER}`);
   await removeFile(join(task.options.dataDirectory, AUTHORITY_FILE));
   const isRouted = state.isRouted && state.side === 'source';
   await store.change(

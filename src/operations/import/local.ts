@@ -15,8 +15,6 @@ import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { retry } from '../../util/time/retry.js';
 import { saveAuthority } from './source/addresses.js';
-import { alignSubscriptions, primaryAccess, withoutBinding } from './source/member-binding.js';
-import { bindingWarnings } from './source/verification.js';
 import { copy } from './copy.js';
 import { finish } from './finish.js';
 import { clusterLogin, ImportServer, OWN, sourceLogin, type ImportServers } from './servers.js';
@@ -111,16 +109,15 @@ export class LocalImport {
     }
     const unsettled = state.isSettled ? '' : this.#unsettled;
     let released: readonly string[] = [];
-    const look = async (servers: ImportServers, access: ImportAccess): Promise<string> => {
+    const look = async (servers: ImportServers): Promise<string> => {
       const protection = await protectWrites(servers, state);
       released = protection.released;
-      await alignSubscriptions(servers, access, state);
       if (unsettled !== '') return unsettled;
       await setPatience(servers.cluster, state.side === 'source');
       return protection.errors[0] ?? troubleOf(servers, state, this.#senders);
     };
     const found = await this.#primaryAccess(state, signal)
-      .then((access) => this.#briefly(access, state, 'watch', signal, (servers) => look(servers, access)))
+      .then((access) => this.#briefly(access, state, 'watch', signal, look))
       .catch((error: unknown) => unsettled || unreachable(error));
     // A subscription needs some seconds to begin.
     const lasting = this.#hadTrouble || state.trouble !== '' ? found : '';
@@ -155,13 +152,12 @@ export class LocalImport {
       access: string,
       work: (task: ImportTask) => Promise<ImportEnding>,
     ): Promise<ImportEnding> => {
-      const isRunning = state?.access === access;
-      const found = isRunning
-        ? await this.#primaryAccess(state, signal)
-        : await this.#tryBinding(id, await this.#store.access(access, signal), state, signal);
-      return this.#connected(found, state, 'work', signal, async (servers) => {
-        if (isRunning) await alignSubscriptions(servers, found, state);
-        return work({
+      const found =
+        state?.access === access
+          ? await this.#primaryAccess(state, signal)
+          : await this.#store.access(access, signal);
+      return this.#connected(found, state, 'work', signal, (servers) =>
+        work({
           ...servers,
           ...this.#voiceOf(id, signal),
           operation,
@@ -171,8 +167,8 @@ export class LocalImport {
           store: this.#store,
           options: this.#options,
           pauser: this.#pauser,
-        });
-      });
+        }),
+      );
     };
     if (action === 'check' || action === 'copy') {
       if (!isCancelled) return run(target, (task) => copy(task, state));
@@ -205,22 +201,11 @@ export class LocalImport {
     return run(state.access, (task) => finish(task, state));
   }
 
-  #primaryAccess(state: ImportState, signal: AbortSignal): Promise<ImportAccess> {
-    return primaryAccess(this.#store, state, this.#options.member, signal);
-  }
-
-  async #tryBinding(
-    id: string,
-    access: ImportAccess,
-    state: ImportState | undefined,
-    signal: AbortSignal,
-  ): Promise<ImportAccess> {
-    const warnings = await this.#connected(access, state, 'work', signal, ({ source }) =>
-      bindingWarnings(access, source, chosenDatabases(access, state).map(sourceNameOf)),
-    );
-    if (warnings.length === 0) return access;
-    await this.#voiceOf(id, signal).say(...warnings.map((text) => `Warning: ${text}`));
-    return withoutBinding(access);
+  /** An import of release 0.6.0 may have begun without the channel binding of its URI, on some members or on all. */
+  async #primaryAccess(state: ImportState, signal: AbortSignal): Promise<ImportAccess> {
+    const access = await this.#store.access(state.access, signal);
+    const binding = state.unboundMembers?.includes(this.#options.member) ? undefined : state.source.binding;
+    return { ...access, source: { ...access.source, binding } };
   }
 
   async #detach(operation: OperationOf<'import'>, signal: AbortSignal): Promise<ImportEnding> {

@@ -1,6 +1,7 @@
 import { type ImportTask, proxyObstacles, persisting, beginPause } from './task.js';
 import { type Flow, some, TransientError } from './servers.js';
 import { wayBackObstacles } from './capacity.js';
+import { requireConfined } from './confinement/exposure.js';
 import { describeProblem } from './problems.js';
 import { createRecords } from './records.js';
 import { yielding } from './source/yielding.js';
@@ -116,10 +117,10 @@ export class Readiness {
     const task = this.#task;
     const { database, from } = flow;
     return yielding(task, from, database, () =>
-      persisting(task, async () => [
-        ...(await this.#schemaDifferences(flow)),
-        ...(await this.#carry(flow, true)),
-      ]),
+      persisting(task, async () => {
+        await requireConfined(task, database);
+        return [...(await this.#schemaDifferences(flow)), ...(await this.#carry(flow, true))];
+      }),
     );
   }
 

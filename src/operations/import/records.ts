@@ -1,6 +1,8 @@
 import type { ImportServer } from './servers.js';
 import { OWN } from './servers.js';
 import { WRITTEN_TIMELINE } from '../../adapters/postgres/client/connection.js';
+import { hasRows } from './confinement/statements.js';
+import { equipWorker } from './confinement/worker.js';
 import { TABLES } from './schema/catalog.js';
 
 /**
@@ -32,9 +34,10 @@ const RECORDS = `
     'BEGIN UPDATE ${OWN}.tables SET proof = NULL WHERE relid = TG_RELID AND proof IS NOT NULL; RETURN NULL; END';
   INSERT INTO ${OWN}.tables (relid) SELECT srrelid FROM pg_subscription_rel ON CONFLICT DO NOTHING`;
 
-/** Adds what is missing, also to a copy that release 0.3.0 has made. */
+/** Adds what is missing, also to a copy that an earlier release has made. That includes the rights of the worker. */
 export async function createRecords(cluster: ImportServer, database: string): Promise<void> {
   await cluster.rows(database, RECORDS);
+  await equipWorker(cluster, database);
 }
 
 export const hasRecords = (cluster: ImportServer, database: string): Promise<boolean> =>
@@ -57,6 +60,6 @@ export async function foreignTables(cluster: ImportServer, database: string): Pr
     database,
     `SELECT oid::regclass::text FROM ${TABLES} c WHERE oid NOT IN (SELECT relid FROM ${OWN}.tables)`,
   ))
-    if (await cluster.has(database, `ONLY ${name}`)) found.push(name);
+    if (await hasRows(cluster, database, name)) found.push(name);
   return found;
 }

@@ -11,6 +11,9 @@ export const literal = escapeLiteral;
 /** The name of pgcm's schema, publication and subscription, and of its role in the cluster. */
 export const OWN = 'pgcm_import';
 
+/** The cluster's role that runs the code of the source's roles. See confinement/worker.ts. */
+export const WORKER = `${OWN}_worker`;
+
 export const LOGIN_LIMIT: Milliseconds = 15_000;
 
 /** How long a command waits for a connection that has broken. A subscription needs two minutes to notice that. */
@@ -140,7 +143,7 @@ export class ImportServer {
     return this.side === 'source' ? `the source ${this.login.host}` : 'the cluster';
   }
 
-  /** @returns the rows of the last statement. Several statements form one transaction, and take no values. */
+  /** @returns the rows of the last statement, other than a ROLLBACK. Several statements form one transaction, and take no values. */
   rows<R>(database: string, sql: string, ...values: readonly unknown[]): Promise<readonly R[]> {
     return this.#ask(database, false, sql, values);
   }
@@ -202,7 +205,8 @@ export class ImportServer {
     try {
       await session.ready;
       isConnected = true;
-      return [await session.client.query(sql, [...values])].flat().at(-1)?.rows as R[];
+      const results = [await session.client.query(sql, [...values])].flat();
+      return results.findLast(({ command }) => command !== 'ROLLBACK')?.rows as R[];
     } catch (error) {
       const message = `${this.title}, database ${this.nameOf(database)}: ${describeLogin(error)}`;
       const isRejected = error instanceof DatabaseError && !PASSING_STATES.test(error.code ?? '');

@@ -1,13 +1,14 @@
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { ImportServer } from './servers.js';
-import { OWN, type Flow, RECONNECT_LIMIT, COPY_AGAIN, literal } from './servers.js';
+import { OWN, type Flow, RECONNECT_LIMIT, COPY_AGAIN, literal, WORKER } from './servers.js';
 import { until } from '../../util/time/until.js';
 import { dropPublications, publicationsOn } from './tables/publications.js';
 import { IMPORT_WAL_TIMEOUT } from '../../adapters/postgres/settings/receiver-timeout.js';
 import { whileAdvancing, Stalled } from '../../util/time/advancing.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { RESTRICTED_TABLES } from './schema/as-owner.js';
+import { handOverSubscription, restrictedTables } from './confinement/worker.js';
+import { createRecords } from './records.js';
 import { RELATIONS, ofExtensions } from './schema/catalog.js';
 import { resetReceiver } from './schema/adopt-settings.js';
 import { type Blockage, blockageOf } from './tables/blockage.js';
@@ -19,7 +20,7 @@ const SUBSCRIPTION = `pg_subscription WHERE subname = '${OWN}'
   AND subdbid = (SELECT oid FROM pg_database WHERE datname = $1)`;
 
 /** The process that applies the changes. */
-const WORKER = `pg_stat_get_subscription((SELECT oid FROM ${SUBSCRIPTION})) w WHERE relid IS NULL`;
+const APPLIER = `pg_stat_get_subscription((SELECT oid FROM ${SUBSCRIPTION})) w WHERE relid IS NULL`;
 
 /** Waits for the transactions that are open and have written. */
 export async function createSlot({ database, slot, from }: Flow): Promise<void> {
@@ -54,13 +55,15 @@ export const subscribedPublications = ({ database, to }: Flow): Promise<readonly
  */
 export async function applyOptions({ database, to }: Flow): Promise<string> {
   // Since PostgreSQL 16, changes are applied as the owner of the table, whom a forced policy or a REVOKE stops.
-  const isRestricted = (await to.version(database)) >= 16 && (await to.has(database, RESTRICTED_TABLES));
+  const restricted = restrictedTables(to.side === 'cluster' ? WORKER : to.login.user);
+  const isRestricted = (await to.version(database)) >= 16 && (await to.has(database, restricted));
   return `synchronous_commit = 'off', streaming = off ${isRestricted ? ', run_as_owner = true' : ''}`;
 }
 
 /** Creates a disabled subscription to the tables that are published. They must be equal on both sides. */
 export async function subscribe(flow: Flow, address: string): Promise<void> {
   const { database, slot, from, to } = flow;
+  if (to.side === 'cluster') await createRecords(to, database);
   const statement = `CREATE SUBSCRIPTION ${OWN} CONNECTION ${literal(address)} PUBLICATION ${(await publicationsOn(from, database)).join()}
     WITH (slot_name = ${slot}, create_slot = false, copy_data = false, enabled = false, ${await applyOptions(flow)})`;
   // This keeps the password from a server that logs DDL, or failed statements.
@@ -69,6 +72,7 @@ export async function subscribe(flow: Flow, address: string): Promise<void> {
     database,
     `DO $$ BEGIN EXECUTE current_setting('pgcm.statement'); EXCEPTION WHEN OTHERS THEN RAISE '%', SQLERRM; END $$`,
   );
+  if (to.side === 'cluster') await handOverSubscription(to, database);
 }
 
 /**
@@ -117,7 +121,7 @@ export async function enableSubscription({ database, to }: Flow): Promise<void> 
 export const workerStart = ({ database, to }: Flow): Promise<string | undefined> =>
   to.value(
     database,
-    `SELECT (SELECT backend_start::text FROM pg_stat_get_activity(w.pid)) FROM ${WORKER} AND w.pid IS NOT NULL`,
+    `SELECT (SELECT backend_start::text FROM pg_stat_get_activity(w.pid)) FROM ${APPLIER} AND w.pid IS NOT NULL`,
     database,
   );
 
@@ -125,7 +129,7 @@ export const workerStart = ({ database, to }: Flow): Promise<string | undefined>
 export async function stopSubscription({ database, to }: Flow, signal: AbortSignal): Promise<void> {
   await to.rows(database, `ALTER SUBSCRIPTION ${OWN} DISABLE`);
   const hasEnded = async (): Promise<boolean> =>
-    (await to.rows(database, `SELECT pg_terminate_backend(pid) FROM ${WORKER}`, database)).length === 0;
+    (await to.rows(database, `SELECT pg_terminate_backend(pid) FROM ${APPLIER}`, database)).length === 0;
   await until(hasEnded, { what: `stopping the subscription of ${database}`, every: 10 }, signal);
 }
 
@@ -138,10 +142,10 @@ export const markPosition = async ({ database, from }: Flow): Promise<string> =>
 
 /** The worker handles one message after the other, and transactions arrive in the order of their commits. */
 export const hasApplied = ({ database, to }: Flow, position: string): Promise<boolean> =>
-  to.has(database, `${WORKER} AND received_lsn > $2`, to.nameOf(database), position);
+  to.has(database, `${APPLIER} AND received_lsn > $2`, to.nameOf(database), position);
 
 /** A worker that fails again and again receives messages too, but stays young. */
-const HEARD = `SELECT last_msg_receipt_time::text FROM ${WORKER}
+const HEARD = `SELECT last_msg_receipt_time::text FROM ${APPLIER}
   AND (SELECT backend_start < now() - interval '30 s' FROM pg_stat_get_activity(w.pid))`;
 
 /** Returns when all commits before the position have arrived. By default, these are all so far. */

@@ -2,6 +2,8 @@ import { type RoleRight, rightsOn, settingRight } from './statements.js';
 import { recordedSettings } from '../schema/settings.js';
 import type { ImportSide } from '../../../domain/operations/import.js';
 import type { ImportTask } from '../task.js';
+import { privilegedOwners } from '../confinement/exposure.js';
+import { equipWorker, leaveRoles } from '../confinement/worker.js';
 import { clusterRoles } from './roles.js';
 import type { ImportServer } from '../servers.js';
 import { OWN, rejectionOf, restoring } from '../servers.js';
@@ -97,7 +99,12 @@ export async function carryRights(
       obstacle: one.obstacle ?? errors.get(one.right.give),
     }));
     const possible = left.filter(({ obstacle }) => obstacle === undefined);
-    if (possible.length === 0 || round === MAX_ROUNDS) return left;
+    if (possible.length === 0 || round === MAX_ROUNDS) {
+      if (round > 0) await equipWorker(cluster, database);
+      return left;
+    }
+    if (possible.some(({ right, side }) => side === 'source' && right.role !== null))
+      await leaveRoles(cluster, database, await privilegedOwners(task, database));
     for (const { right, side } of possible) {
       const error = await rejectionOf(
         cluster.rows(database, restoring(side === 'source' ? right.give : (right.take ?? ''))),

@@ -3,7 +3,7 @@ import { type ImportedDatabase, sourceNameOf } from '../../../domain/operations/
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { until } from '../../../util/time/until.js';
-import { ident, literal, OWN, some, type ImportServer } from '../servers.js';
+import { ident, literal, OWN, some, WORKER, type ImportServer } from '../servers.js';
 
 /**
  * Only one side grants the privilege CONNECT. NOLOGIN would also close the other databases of the source, and would take
@@ -20,7 +20,10 @@ export async function admittedTo(
 ): Promise<ImportedDatabase> {
   const sql = `SELECT DISTINCT role FROM ${DATABASE_RIGHTS} r WHERE privilege_type = 'CONNECT' ORDER BY 1`;
   const roles = await server.list(database.name, sql);
-  return { ...database, admitted: roles.filter((role) => server.side === 'source' || role !== OWN) };
+  return {
+    ...database,
+    admitted: roles.filter((role) => server.side === 'source' || ![OWN, WORKER].includes(role)),
+  };
 }
 
 const grantOf = (name: string, admitted: readonly string[]): string =>
@@ -117,7 +120,7 @@ export async function shutOut(
   const left = await server.list(
     name,
     `SELECT 'the role ' || rolname FROM pg_roles
-     WHERE rolcanlogin AND NOT rolsuper AND rolname <> $1 AND has_database_privilege(oid, current_database(), 'CONNECT')
+     WHERE rolcanlogin AND NOT rolsuper AND rolname NOT IN ($1, '${WORKER}') AND has_database_privilege(oid, current_database(), 'CONNECT')
      UNION SELECT 'a prepared transaction (see pg_prepared_xacts)' FROM pg_prepared_xacts WHERE database = current_database()`,
     own,
   );

@@ -1,5 +1,5 @@
 import type { ImportServer } from '../servers.js';
-import { ident, literal, OWN } from '../servers.js';
+import { ident, literal, OWN, WORKER } from '../servers.js';
 import type { ImportTask } from '../task.js';
 
 export interface ImportedRole {
@@ -51,7 +51,7 @@ export async function rolesOf(
   const existing = await clusterRoles(cluster, databases);
   return (await source.rows<ImportedRole>(first, ROLES)).flatMap((role): readonly ImportedRole[] => {
     const [found, hash] = [existing.get(role.name), role.canLogin ? hashes.get(role.name) : undefined];
-    if (found?.isReserved === true || role.name === OWN) return [];
+    if (found?.isReserved === true || [OWN, WORKER].includes(role.name)) return [];
     const inCluster = found === undefined ? 'no' : found.isUsed ? 'used' : 'unused';
     return [
       {

@@ -1,6 +1,6 @@
 import type { ImportSide } from '../../../domain/operations/import.js';
 import type { ImportServer } from '../servers.js';
-import { OWN, ident, literal } from '../servers.js';
+import { OWN, ident, literal, WORKER } from '../servers.js';
 import { CLOSED_SETTING } from './connect-rights.js';
 import { OBJECT_KEYWORD, SUPERUSERS, SCHEMAS } from '../schema/catalog.js';
 
@@ -200,7 +200,7 @@ function privileges(sourceVersion: number): string {
       coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC') role,
       format('%sGRANT %s %s TO %s%s', prefix, privilege_type, target, role, CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END) granting,
       format('%sREVOKE %s %s FROM %s CASCADE', prefix, privilege_type, target, role) revoking
-    WHERE acl IS NOT NULL AND acl IS DISTINCT FROM initprivs AND privilege_type <> 'CONNECT'
+    WHERE acl IS NOT NULL AND acl IS DISTINCT FROM initprivs AND privilege_type <> 'CONNECT' AND role <> '${WORKER}'
       ${sourceVersion >= 17 ? '' : `AND privilege_type <> 'MAINTAIN'`}
     ORDER BY part > 0, place NULLS FIRST`;
 }

@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { settingRight } from '../rights/statements.js';
 import { type Flow, ident, literal, OWN, rejectionOf, restoring, some } from '../servers.js';
 import type { ImportTask } from '../task.js';
+import { OWN_SUBSCRIPTION } from '../tables/failures.js';
 import { FUNCTIONS, ofUsers } from './catalog.js';
 import {
   COMPUTING,
@@ -118,9 +119,17 @@ const forWorkers = (values: ComputingSettings): ComputingSettings => ({
   xmloption: 'content',
 });
 
+/** The role as which the subscription's workers log in. */
+export const subscriptionOwner = async ({ database, to }: Receiver): Promise<string> =>
+  (await to.value(
+    database,
+    `SELECT pg_get_userbyid(subowner) FROM pg_subscription WHERE oid = ${OWN_SUBSCRIPTION}`,
+  )) ?? to.login.user;
+
 /** Only a superuser may store a setting that PostgreSQL does not know. That must not cost the way back. */
-async function setForOwnRole({ database, to }: Receiver, name: string, value: string | null): Promise<void> {
-  const role = `ROLE CURRENT_USER IN DATABASE ${ident(to.nameOf(database))}`;
+async function setForOwnRole(receiver: Receiver, name: string, value: string | null): Promise<void> {
+  const { database, to } = receiver;
+  const role = `ROLE ${ident(await subscriptionOwner(receiver))} IN DATABASE ${ident(to.nameOf(database))}`;
   await rejectionOf(
     to.rows(database, `ALTER ${role} SET ${ident(name)} = ${value === null ? 'DEFAULT' : literal(value)}`),
   );
@@ -135,10 +144,11 @@ async function setReceiver(
   const { database, to } = receiver;
   await resetReceiver(receiver);
   const stored = await storedSettings(to, database);
-  const present = { ...usual, ...valuesFor(stored, to.login.user) };
+  const owner = await subscriptionOwner(receiver);
+  const present = { ...usual, ...valuesFor(stored, owner) };
   const own = valuesFor(
     stored.filter(({ role, isLocal }) => isLocal && role !== null),
-    to.login.user,
+    owner,
   );
   const changes = Object.entries(forWorkers(wanted)).filter(([name, value]) => value !== present[name]);
   if (changes.length === 0) return;

@@ -1,56 +1,39 @@
-import { type ImportServer, type ImportServers, restoring, rejectionOf, literal } from '../servers.js';
+import { type ImportServers, rejectionOf, literal } from '../servers.js';
 import { type DumpEntry, keyOf } from './dump.js';
 import { PgcmError } from '../../../domain/errors.js';
-import { APPLIES_AS_OWNER, asOwnerOf, withOwnerOf } from './as-owner.js';
+import { type Restorer, restoreEntry } from '../confinement/restore.js';
 import { SUPERUSERS } from './catalog.js';
 import { computingRows, recordedSettings } from './settings.js';
 
 /** Creates the objects of a dump in the cluster. */
 
-export async function createEntry(servers: ImportServers, database: string, entry: DumpEntry): Promise<void> {
-  if (entry.type === 'EXTENSION') await createExtension(servers, database, entry);
-  else await servers.cluster.rows(database, restoring(entry.sql));
+export async function createEntry(
+  servers: ImportServers,
+  restorer: Restorer,
+  entry: DumpEntry,
+  around?: (statement: string) => string,
+): Promise<void> {
+  if (entry.type === 'EXTENSION') await createExtension(servers, restorer.database, entry);
+  else await restoreEntry(servers.cluster, restorer, entry, around);
 }
 
 export async function createEntries(
   servers: ImportServers,
-  database: string,
+  restorer: Restorer,
   entries: readonly DumpEntry[],
 ): Promise<void> {
+  const { database } = restorer;
   const settings = await recordedSettings(servers.cluster, database);
   for (const entry of entries) {
     const readsRows = entry.isPostData || entry.type === 'TABLE ATTACH';
-    const statement = await withFewestRights(servers.cluster, database, entry);
-    const sql = readsRows ? computingRows(settings, statement) : statement;
-    const error = await rejectionOf(createEntry(servers, database, { ...entry, sql }));
+    const around = readsRows ? (sql: string): string => computingRows(settings, sql) : undefined;
+    const error = await rejectionOf(createEntry(servers, restorer, entry, around));
     if (error !== undefined)
       throw new PgcmError(
         'unavailable',
         `database ${database}: creating ${keyOf(entry)} in the cluster: ${error.reason}`,
       );
   }
-}
-
-/** The table of a check that is added after the rows. */
-const CHECKED_TABLE = /^ALTER TABLE (?:ONLY )?((?:"[^"]*"|[^\s"])+)\s+ADD CONSTRAINT /;
-
-/** ADD CONSTRAINT evaluates a check as the session's role. So it gets the role with which the workers have written the rows. */
-async function withFewestRights(
-  cluster: ImportServer,
-  database: string,
-  { type, sql, isPostData }: DumpEntry,
-): Promise<string> {
-  const table = type === 'CHECK CONSTRAINT' && isPostData ? CHECKED_TABLE.exec(sql)?.[1] : undefined;
-  if (table === undefined || (await cluster.value<boolean>(database, `SELECT ${APPLIES_AS_OWNER}`)) !== true)
-    return sql;
-  const seesSchema = await cluster.has(
-    database,
-    `pg_class WHERE oid = $1::regclass AND has_schema_privilege(relowner, relnamespace, 'USAGE')`,
-    table,
-  );
-  if (seesSchema) return asOwnerOf(table, sql);
-  const [lend, takeBack] = ['GRANT USAGE ON SCHEMA %3$s TO %1$s', 'REVOKE USAGE ON SCHEMA %3$s FROM %1$s'];
-  return `${withOwnerOf(table, lend)}; ${asOwnerOf(table, sql)}; ${withOwnerOf(table, takeBack)}`;
 }
 
 /** A dump has neither the version of an extension, nor its owner. The comparison of the schemas names what is lost. */

@@ -15,6 +15,9 @@ export interface DumpEntry {
   /** As pg_dump names it, such as TABLE, or FK CONSTRAINT. */
   readonly type: string;
   readonly name: string;
+  /** Each is '' if it has none. A part of a table has the table's owner. */
+  readonly schema: string;
+  readonly owner: string;
   /** Its row in the catalogs of the dumped server. `catalog` is 0 for a property of another object, such as a comment. */
   readonly catalog: number;
   readonly oid: number;
@@ -26,26 +29,38 @@ export interface DumpEntry {
 export const keyOf = ({ type, name }: DumpEntry): string => `${type} ${name}`;
 
 const HEADER =
-  /^--\n-- TOC entry \d+ \(class (\d+) OID (\d+)\)\n(?:-- Dependencies:.*\n)?-- Name: (.*); Type: ([A-Z ]+); Schema: (.*); Owner: -\n(?:-- Data Pos:.*\n)?--\n/gm;
+  /^--\n-- TOC entry (\d+) \(class (\d+) OID (\d+)\)\n(?:-- Dependencies:.*\n)?-- Name: (.*); Type: ([A-Z ]+); Schema: (.*); Owner: -\n(?:-- Data Pos:.*\n)?--\n/gm;
 
 /** This stands before the first table that it applies to. */
 const ACCESS_METHOD = /^SET default_table_access_method = .*;\s*(?![^])/m;
 
-/** @param script the output of pg_restore --verbose */
-function parseDump(script: string, isPostData: boolean): readonly DumpEntry[] {
+/**
+ * @param script the output of pg_restore --verbose
+ * @param listed the lines of pg_restore --list, by their number
+ * @returns undefined for an entry whose header is not as listed
+ */
+function parseDump(
+  script: string,
+  listed: ReadonlyMap<string, string>,
+  isPostData: boolean,
+): readonly (DumpEntry | undefined)[] {
   const headers = [...script.matchAll(HEADER)];
   const end = script.lastIndexOf('\n-- Completed on ');
   let before = script.slice(0, headers[0]?.index);
   let method = '';
   return headers.map((header, at) => {
-    const [text, catalog, oid, name = '', type = '', schema] = header;
+    const [text, id = '', catalog = '', oid = '', name = '', type = '', schema = ''] = header;
     method = ACCESS_METHOD.exec(before)?.[0].trim() ?? method;
     before = script.slice(header.index + text.length, headers[at + 1]?.index ?? end);
     const sql = before.replace(ACCESS_METHOD, '').trim();
     const hasMethod = ['TABLE', 'MATERIALIZED VIEW'].includes(type) && !/^PARTITION BY /m.test(sql);
+    const [line = '', start] = [listed.get(id), `${id}; ${catalog} ${oid} ${type} ${schema} ${name} `];
+    if (!line.startsWith(start)) return undefined;
     return {
       type,
-      name: schema === '-' ? name : `${schema ?? ''}.${name}`,
+      name: schema === '-' ? name : `${schema}.${name}`,
+      schema: schema === '-' ? '' : schema,
+      owner: line.slice(start.length),
       catalog: Number(catalog),
       oid: Number(oid),
       sql: hasMethod ? `${method.replace('SET', 'SET LOCAL')}\n${sql}` : sql,
@@ -114,19 +129,23 @@ export async function dumpSchema(
     `--exclude-schema=${OWN}`,
   ];
   const input = Buffer.from(await run('pg_dump', dumpArgs, { encoding: 'latin1' }), 'latin1');
-  const entries: DumpEntry[] = [];
+  const lines = (await run('pg_restore', ['--list'], { input }))
+    .split('\n')
+    .filter((line) => /^\d+;/.test(line));
+  const listed = new Map(lines.map((line) => [line.slice(0, line.indexOf(';')), line]));
+  const parsed: (DumpEntry | undefined)[] = [];
   for (const section of ['pre-data', 'post-data']) {
     const script = await run('pg_restore', [`--section=${section}`, '--verbose', '--file=-'], { input });
-    for (const entry of parseDump(script, section === 'post-data')) entries.push(entry);
+    for (const entry of parseDump(script, listed, section === 'post-data')) parsed.push(entry);
   }
-  // Otherwise a text that looks like a header would be cut in two, and run as SQL.
-  const listed = (await run('pg_restore', ['--list'], { input })).match(/^\d+;/gm) ?? [];
-  if (listed.length !== entries.length)
+  const entries = parsed.filter((entry) => entry !== undefined);
+  // Otherwise a text that looks like a header would be cut in two, or taken for another kind of object.
+  if (parsed.length !== lines.length || entries.length !== lines.length)
     throw new PgcmError(
       'refused',
-      `${what}: a function or a comment contains lines of a dump ("-- TOC entry"). Remove those lines`,
+      `${what}: a function, a comment or a name contains lines of a dump ("-- TOC entry", "; Type: "). Remove those`,
     );
-  return entries.filter(
-    ({ type, name, sql }) => !(type === 'TRIGGER' && name.endsWith(` ${OWN}`)) && !/^--.*$/.test(sql),
-  );
+  const isOwn = ({ type, name }: DumpEntry): boolean =>
+    type === 'TRIGGER' ? name.endsWith(` ${OWN}`) : type === 'EVENT TRIGGER' && name === OWN;
+  return entries.filter((entry) => !isOwn(entry) && !/^--.*$/.test(entry.sql));
 }

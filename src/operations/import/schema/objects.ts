@@ -23,6 +23,7 @@ const EXACT = `
   UNION ALL SELECT 'the owner of the extension ' || extname, extowner::regrole::text FROM pg_extension
     WHERE extowner NOT IN ${SUPERUSERS} AND extname <> 'plpgsql'
   UNION ALL SELECT 'the event trigger ' || evtname, ROW(evtevent, evtfoid::regproc, evtenabled, evttags)::text FROM pg_event_trigger
+    WHERE evtname <> '${OWN}'
   UNION ALL SELECT 'the server ' || srvname, ARRAY(SELECT option COLLATE "C" FROM unnest(srvoptions) option ORDER BY 1)::text
     FROM pg_foreign_server`;
 

@@ -1,5 +1,6 @@
 import type { ImportTask } from '../task.js';
 import type { RenewCopyPermit } from '../../../domain/permits/import-copy.js';
+import { type Restorer, restoreEntry, restorerOf } from '../confinement/restore.js';
 import type { Rehearsed } from './rehearsal.js';
 import { type DumpEntry, dumpSchema, keyOf } from './dump.js';
 import { TABLES, OBJECT_KEYWORD, ofUsers, FUNCTIONS } from './catalog.js';
@@ -25,6 +26,7 @@ export async function dropOutdated(
   for (const name of await cluster.list(database, unsubscribed))
     await cluster.rows(database, restoring(`DROP TABLE IF EXISTS ${name} CASCADE`));
 
+  const restorer = await restorerOf(task, database);
   const wanted = new Map(entries.map((entry) => [identityOf(entry), entry]));
   const current = new Set([...entries, ...restored].map(({ sql }) => sql));
   const handled = new Set<string>();
@@ -47,11 +49,11 @@ export async function dropOutdated(
         for (const index of await cluster.rows<CatalogRow>(database, INDEXES_AFTER, entry.oid))
           await dropObject(cluster, database, index);
       const identity = identityOf(entry);
-      if (!altered.has(identity) && (await alter(cluster, database, wanted.get(identity))))
+      if (!altered.has(identity) && (await alter(cluster, restorer, wanted.get(identity))))
         altered.add(identity);
       else {
         handled.add(entry.sql);
-        await drop(cluster, database, entry);
+        await drop(cluster, restorer, entry);
       }
     }
   }
@@ -81,13 +83,14 @@ const ALTERATIONS: Readonly<Record<string, (sql: string) => string>> = {
 /** @returns false if the object must be dropped instead, such as a function with another result type */
 async function alter(
   cluster: ImportServer,
-  database: string,
+  restorer: Restorer,
   wanted: DumpEntry | undefined,
 ): Promise<boolean> {
-  const statement =
-    wanted?.sql.startsWith('CREATE') === true ? ALTERATIONS[wanted.type]?.(wanted.sql) : undefined;
+  if (wanted?.sql.startsWith('CREATE') !== true) return false;
+  const sql = ALTERATIONS[wanted.type]?.(wanted.sql);
   return (
-    statement !== undefined && (await rejectionOf(cluster.rows(database, restoring(statement)))) === undefined
+    sql !== undefined &&
+    (await rejectionOf(restoreEntry(cluster, restorer, { ...wanted, sql }))) === undefined
   );
 }
 
@@ -120,15 +123,17 @@ const DROP = `
 /** The object that had the property has been dropped already. */
 const UNDEFINED_OBJECT = ['3F000', '42P01', '42703', '42704', '42883'];
 
-async function drop(
-  cluster: ImportServer,
-  database: string,
-  { type, sql, catalog, oid }: DumpEntry,
-): Promise<void> {
+async function drop(cluster: ImportServer, restorer: Restorer, entry: DumpEntry): Promise<void> {
+  const { type, catalog, oid } = entry;
+  const { database } = restorer;
   const [pattern, opposite = ''] = OPPOSITES[type] ?? [];
   if (pattern !== undefined) {
+    const sql = entry.sql.replace(new RegExp(`^${pattern}.*`, 's'), opposite);
+    // Detaching a partition reads the tables that refer to it.
     const error = await rejectionOf(
-      cluster.rows(database, restoring(sql.replace(new RegExp(`^${pattern}.*`, 's'), opposite))),
+      type === 'TABLE ATTACH'
+        ? restoreEntry(cluster, restorer, { ...entry, sql })
+        : cluster.rows(database, restoring(sql)),
     );
     if (error !== undefined && !UNDEFINED_OBJECT.includes(error.state)) throw error;
   } else if (catalog !== 0) await dropObject(cluster, database, { catalog, oid });

@@ -11,7 +11,9 @@ import { copyRoles } from '../rights/roles.js';
 import { createDatabase } from '../databases.js';
 import { createRecords } from '../records.js';
 import { carryRights, thatMatter, describeRight } from '../rights/carry.js';
-import { asOwnerOf, withOwnerOf } from './as-owner.js';
+import { ACCEPT_FUNCTIONS, requireConfined } from '../confinement/exposure.js';
+import { DENIED, restorerOf } from '../confinement/restore.js';
+import { asWorker } from '../confinement/statements.js';
 import { createEntry } from './create.js';
 import { FUNCTIONS, TABLES, SCHEMAS } from './catalog.js';
 import { populatedViews } from '../tables/views.js';
@@ -52,6 +54,7 @@ export async function rehearse(task: ImportTask, database: string): Promise<Rehe
   return withRehearsalServer(task, database, async (server) => {
     const schema = await schemaOf(source, database);
     const entries = await dumpSchema(task, source, database, rehearsalFolder(task.options));
+    await requireConfined(task, database);
     if (!(await isCurrent(source, database, schema)))
       throw new TransientError(`the schema of ${database} on ${source.title} has changed while pgcm read it`);
     const result = await restore({ ...task, cluster: server }, database, entries);
@@ -76,21 +79,23 @@ async function restore(
   await createDatabase(task, database);
   await createRecords(cluster, database);
   if (entries.some(({ type }) => type === 'EXTENSION')) await carryRights(task, database, [database]);
+  const restorer = await restorerOf(task, database);
+  const firstAfterRows = entries.find(({ isPostData }) => isPostData);
   for (const entry of entries) {
-    const error = await rejectionOf(createEntry(task, database, entry));
-    if (error !== undefined) failures.push(await explain(source, database, keyOf(entry), error));
+    // As in a copy, the tables have their owners before they get indexes.
+    if (entry === firstAfterRows) await carryRights(task, database, [database]);
+    const error = await rejectionOf(createEntry(task, restorer, entry));
+    if (error !== undefined)
+      failures.push(await explain(source, database, keyOf(entry), error, NEEDS_SUPERUSER));
   }
   const lost = await thatMatter(cluster, database, await carryRights(task, database, [database]));
-  for (const { name, statement, isOfTable } of await trials(task, database)) {
+  for (const { name, statement } of await trials(task, database)) {
     const error = await rejectionOf(
       cluster.rows(database, `SET LOCAL statement_timeout = '2s'; ${statement}`),
     );
     // Other errors may be due to the missing rows, such as a division by zero.
     if (error === undefined || !/^(42|3F)/.test(error.state)) continue;
-    // A worker may have more privileges than the table's owner, but not within a SECURITY DEFINER function.
-    if (isOfTable && error.state === DENIED && !(await source.has(database, DEFINERS, error.context)))
-      continue;
-    failures.push(await explain(source, database, name, error));
+    failures.push(await explain(source, database, name, error, LACKS_PRIVILEGE));
   }
   return { failures, lostRights: lost.map(describeRight) };
 }
@@ -109,17 +114,7 @@ const SAMPLE_ROWS = 10;
 interface Trial {
   readonly name: string;
   readonly statement: string;
-  readonly isOfTable: boolean;
 }
-
-const DENIED = '42501';
-
-/** Lets the owner insert into its table, on the temporary server. A role such as pg_database_owner cannot be altered. */
-const LENT_RIGHTS = [
-  'GRANT INSERT ON %2$s TO %1$s',
-  'GRANT USAGE ON SCHEMA %3$s TO %1$s',
-  'ALTER ROLE %1$s BYPASSRLS',
-];
 
 /** A function in PL/pgSQL looks up its names only when it runs. So some rows are inserted, and the views are filled. */
 async function trials(task: ImportTask, database: string): Promise<readonly Trial[]> {
@@ -134,29 +129,22 @@ async function trials(task: ImportTask, database: string): Promise<readonly Tria
       database,
       `SELECT ${valuesItem(columns)} FROM ONLY ${name} LIMIT ${SAMPLE_ROWS}`,
     );
-    for (const right of LENT_RIGHTS) await rejectionOf(cluster.rows(database, withOwnerOf(name, right)));
     if (rows.length > 0)
       found.push({
         name: `the rows of ${name}`,
         statement: computing(
           settings,
-          asOwnerOf(
-            name,
-            `INSERT INTO ${name} (${columns.join()}) OVERRIDING SYSTEM VALUE VALUES ${rows.join()}`,
-          ),
+          asWorker(`INSERT INTO ${name} (${columns.join()}) OVERRIDING SYSTEM VALUE VALUES ${rows.join()}`),
         ),
-        isOfTable: true,
       });
   }
   for (const { name, refresh } of await populatedViews({ database, from: source, to: cluster }))
-    found.push({ name: `the rows of ${name}`, statement: refresh, isOfTable: false });
+    found.push({ name: `the rows of ${name}`, statement: refresh });
   return found;
 }
 
 /** Whether the context $1 of an error names the function `p`. */
 const IS_IN_CONTEXT = `(strpos($1, 'function "' || proname || '"') > 0 OR strpos($1, 'function ' || oid::regprocedure) > 0)`;
-
-const DEFINERS = `${FUNCTIONS} p WHERE prosecdef AND ${IS_IN_CONTEXT}`;
 
 /** For each function that the context $1 of an error names, a statement that gives it a search path. */
 const SEARCH_PATHS = `
@@ -166,17 +154,19 @@ const SEARCH_PATHS = `
   FROM ${FUNCTIONS} p WHERE prokind = 'f' AND coalesce(proconfig::text, '') !~ 'search_path='
     AND ${IS_IN_CONTEXT}`;
 
+const LACKS_PRIVILEGE = 'Its owner is no superuser in the cluster. Grant it that privilege on the source';
+const NEEDS_SUPERUSER = `pgcm restores it without a superuser's rights, because that can run functions. ${ACCEPT_FUNCTIONS}`;
+
 async function explain(
   source: ImportServer,
   database: string,
   name: string,
   error: StatementError,
+  ifDenied: string,
 ): Promise<ImportProblem> {
   const isDenied = error.state === DENIED;
   const statements = isDenied ? [] : await source.list(database, SEARCH_PATHS, error.context);
-  const other = isDenied
-    ? 'Its owner is no superuser in the cluster. Grant it that privilege on the source'
-    : 'Correct that on the source, or in the cluster';
+  const other = isDenied ? ifDenied : 'Correct that on the source, or in the cluster';
   const remedy =
     statements.length > 0
       ? `Replication runs functions without a search path. Run: ${statements.join('; ')}`

@@ -37,9 +37,8 @@ export async function readAccess(given: Given, signal: AbortSignal): Promise<Imp
         : [uri.database, ...given.databases],
     ),
   ];
-  const [first = 'postgres', ...others] = databases.map((word) => sourceNameOf(parseDatabase(word)));
-  const trial = { password: own[0], databases: [first, ...others], warn: given.warn };
-  const source = await verifiedSource(uri, trial, signal);
+  const [first = 'postgres'] = databases.map((word) => sourceNameOf(parseDatabase(word)));
+  const source = await verifiedSource(uri, given.warn, signal);
   const password = await acceptedPassword(source, first, user, own);
   const hashes: [string, string][] = [];
   const obstacles: string[] = [];

@@ -18,9 +18,19 @@ export const SYSTEM_CAS = 'system';
 
 const USED = ['sslmode', 'sslrootcert', 'user', 'password', 'dbname', 'port'];
 
+const BINDINGS = ['channel_binding', 'channelBinding'];
+
 /** Hosted services print these. Any other name may be a mistyped one that matters. */
 const IGNORED =
   /^(channel_binding|channelBinding|connect_timeout|application_name|options|ssl|sslnegotiation|gssencmode|target_session_attrs|keepalives\w*|client_encoding|schema|pgbouncer|supa|connection_limit|pool_timeout|uselibpqcompat)$/;
+
+/** The values that pgcm can follow. Any other one may demand more than it would do. */
+const KNOWN_VALUES: Readonly<Record<string, RegExp>> = {
+  ssl: /^(true|1||require|prefer|false|0|disable)$/i,
+  channel_binding: /^(require|prefer|disable)$/,
+  channelBinding: /^(require|prefer|disable)$/,
+  gssencmode: /^(prefer|disable)$/,
+};
 
 /** No message quotes the URI, because it may have a password. */
 function wrong(text: string): never {
@@ -45,10 +55,11 @@ export function parseSource(pasted: string): SourceUri {
   const user = given.get('user') ?? unescape(username);
   const number = Number(given.get('port') ?? (port || 5432));
   if (!SOURCE_HOST.test(host) || user === '' || !Number.isInteger(number)) wrong(form);
+  requireFollowable(given);
   // As in JDBC, sslmode overrides ssl.
   const usesSsl = !given.has('sslmode') && /^(true|1|)$/i.test(given.get('ssl') ?? 'false');
   const caFile = given.get('sslrootcert') ?? '';
-  const bindings = ['channel_binding', 'channelBinding'].filter((name) => given.get(name) === 'require');
+  const bindings = BINDINGS.filter((name) => given.get(name) === 'require');
   const used = [...USED, ...(usesSsl ? ['ssl'] : []), ...bindings];
   const ignored = [...given.keys()].filter((name) => !used.includes(name));
   if (!ignored.every((name) => IGNORED.test(name)))
@@ -66,6 +77,20 @@ export function parseSource(pasted: string): SourceUri {
     database: given.get('dbname') ?? unescape(pathname.slice(1)),
     password: given.get('password') ?? unescape(password),
   };
+}
+
+function requireFollowable(given: URLSearchParams): void {
+  for (const [name, values] of Object.entries(KNOWN_VALUES))
+    if (!given.getAll(name).every((value) => values.test(value)))
+      wrong(`pgcm cannot follow the URI's value of ${name}. Say with sslmode how to check the source`);
+  // Drivers disagree on which of them counts.
+  for (const name of ['sslmode', 'sslrootcert', ...Object.keys(KNOWN_VALUES)])
+    if (new Set(given.getAll(name)).size > 1) wrong(`the URI has several values for ${name}. Keep one`);
+  const needsTls =
+    /^(true|1||require)$/i.test(given.get('ssl') ?? 'false') ||
+    BINDINGS.some((name) => given.get(name) === 'require');
+  if (needsTls && given.get('sslmode') === 'disable')
+    wrong('the URI has sslmode=disable, but its ssl or channel_binding needs TLS. Remove one of them');
 }
 
 /** As in libpq, a CA turns `require` into a check. Unlike libpq, pgcm never falls back to a connection without TLS. */

@@ -1,5 +1,6 @@
 import { PgcmError } from '../../../domain/errors.js';
 import { literal, onBoth, type Flow, type ImportServer, COPY_AGAIN } from '../servers.js';
+import { readTable } from '../confinement/statements.js';
 import { drain } from '../stream.js';
 import { TABLES } from '../schema/catalog.js';
 import { type ImportTask, persisting } from '../task.js';
@@ -80,13 +81,13 @@ async function rowsOf(
   where: string,
 ): Promise<Rows> {
   const most = 10 * RANGE_ROWS;
-  const hashed = `${hashOf(table)} AS hash, xmin::text AS version FROM ONLY ${table.name} WHERE ${where}`;
+  const rest = `xmin::text AS version FROM ONLY ${table.name} WHERE ${where}`;
   const sql =
     table.key.length === 0
-      ? `SELECT (hash & ${table.groups - 1})::text AS key, sum(hash) AS hash, sum(version::int8) AS version
-         FROM (SELECT ${hashed} OFFSET 0) t GROUP BY t.hash & ${table.groups - 1}`
-      : `SELECT ${keyText(table)} AS key, ${hashed} LIMIT ${most}`;
-  const rows = await server.rows<{ key: string; hash: string; version: string }>(database, sql);
+      ? `SELECT (hash & ${table.groups - 1})::text AS key, sum(hash)::text AS hash, sum(version::int8)::text AS version
+         FROM (SELECT ${hashOf(table)} AS hash, ${rest} OFFSET 0) t GROUP BY t.hash & ${table.groups - 1}`
+      : `SELECT ${keyText(table)} AS key, ${hashOf(table)}::text AS hash, ${rest} LIMIT ${most}`;
+  const rows = await readTable<{ key: string; hash: string; version: string }>(server, database, sql);
   if (rows.length < most) return new Map(rows.map((row) => [row.key, row]));
   const text = `${table.name} has far more rows than expected on ${server.title}. If a bulk change is running, try again after it`;
   throw new PgcmError('refused', `database ${database}: ${text}`);
@@ -159,6 +160,9 @@ export async function narrow(
   return left;
 }
 
+const valueOn = async (server: ImportServer, database: string, sql: string): Promise<string | undefined> =>
+  (await readTable<{ value: string | null }>(server, database, sql))[0]?.value ?? undefined;
+
 /** Conditions that together cover every possible key. */
 async function* rangesOf(
   task: ImportTask,
@@ -168,9 +172,9 @@ async function* rangesOf(
   const columns = keyColumns(table);
   let after = 'true';
   while (columns !== '') {
-    const sql = `SELECT ${keyText(table)} FROM (SELECT ${columns} FROM ONLY ${table.name} WHERE ${after}
+    const sql = `SELECT ${keyText(table)} AS value FROM (SELECT ${columns} FROM ONLY ${table.name} WHERE ${after}
       ORDER BY ${columns} OFFSET ${RANGE_ROWS - 1} LIMIT 1) last`;
-    const last = await persisting(task, () => from.value(database, sql));
+    const last = await persisting(task, () => valueOn(from, database, sql));
     if (last === undefined) break;
     yield `${after} AND (${columns}) <= ${keyValue(table, last)}`;
     after = `(${columns}) > ${keyValue(table, last)}`;
@@ -185,8 +189,8 @@ async function compareRange(
   signal: AbortSignal,
 ): Promise<readonly string[]> {
   if (table.key.length > 0) {
-    const sum = `SELECT sum(${hashOf(table)}) FROM ONLY ${table.name} WHERE ${range}`;
-    const [sent, arrived] = await onBoth(flow, (server) => server.value(flow.database, sum));
+    const sum = `SELECT sum(${hashOf(table)})::text AS value FROM ONLY ${table.name} WHERE ${range}`;
+    const [sent, arrived] = await onBoth(flow, (server) => valueOn(server, flow.database, sum));
     if (sent === arrived) return [];
   }
   return narrow(flow, { table, keys: await differingNow(flow, table, range) }, signal);

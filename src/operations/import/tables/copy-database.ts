@@ -7,7 +7,7 @@ import {
 } from '../../../domain/permits/import-copy.js';
 import { type ImportTask, persisting } from '../task.js';
 import type { ImportServer } from '../servers.js';
-import { type Flow, OWN, TransientError, some, restoring, literal } from '../servers.js';
+import { type Flow, OWN, TransientError, some, restoring, literal, WORKER } from '../servers.js';
 import { BrokenStream, ReplicationWorkers } from './workers.js';
 import { whyCopyFails } from './trial-copy.js';
 import { type Rehearsed, isCurrent, rehearse } from '../schema/rehearsal.js';
@@ -36,11 +36,18 @@ import { type CreationSteps, stepsFor, createEntries } from '../schema/create.js
 import { withinSlots } from './worker-limit.js';
 import { describeProblem } from '../problems.js';
 import { copyRoles } from '../rights/roles.js';
-import { adoptSettings } from '../schema/adopt-settings.js';
+import { restorerOf } from '../confinement/restore.js';
+import { handOverSubscription } from '../confinement/worker.js';
+import {
+  adoptSettings,
+  prepareReceiver,
+  resetReceiver,
+  subscriptionOwner,
+} from '../schema/adopt-settings.js';
 import { dropOutdated } from '../schema/outdated.js';
 import { carryRights } from '../rights/carry.js';
 import { copyExtensionRows } from './extension-rows.js';
-import { RELATIONS } from '../schema/catalog.js';
+import { RELATIONS, TABLES } from '../schema/catalog.js';
 import { fillViews } from './views.js';
 import { expectDifferences } from '../schema/differences.js';
 import { inLanes } from '../../../util/tasks/lanes.js';
@@ -131,6 +138,7 @@ export class DatabaseCopy {
     const address = subscriptionAddress(task, database);
     if ((await isSubscribed(flow)) && (await hasSlot(flow))) {
       await cluster.rows(database, `ALTER SUBSCRIPTION ${OWN} CONNECTION ${literal(address)}`);
+      if ((await subscriptionOwner(flow)) !== WORKER) await this.#confineSubscription();
       return;
     }
     const size = Number(await source.value(database, 'SELECT pg_database_size(current_database())'));
@@ -153,6 +161,19 @@ export class DatabaseCopy {
     await publish(flow, []);
     await createSlot(flow);
     await subscribe(flow, address);
+  }
+
+  /** A superuser owns the subscription of an earlier release, and one whose creation was interrupted. */
+  async #confineSubscription(): Promise<void> {
+    const [task, flow] = [this.#task, this.#flow];
+    const { database, to: cluster } = flow;
+    await stopSubscription(flow, task.signal);
+    await cleanUpAfterWorkers(flow, task.signal);
+    await resetReceiver(flow);
+    await createRecords(cluster, database);
+    await cluster.rows(database, `ALTER SUBSCRIPTION ${OWN} SET (${await applyOptions(flow)})`);
+    await handOverSubscription(cluster, database);
+    await prepareReceiver(task, flow);
   }
 
   async #evidence(): Promise<ImportEvidence> {
@@ -225,9 +246,11 @@ export class DatabaseCopy {
     const missing = await dropOutdated(task, permit, this.#rehearsed);
     await withdraw(flow);
     const steps = await stepsFor(task, database, missing);
-    // The owner of an extension needs its rights to create it.
-    if (missing.some(({ type }) => type === 'EXTENSION')) await carryRights(task, database, this.#databases);
-    await createEntries(task, database, steps.tables);
+    // The owner of an extension needs its rights to create it, and a table that stays may have another owner now.
+    const changesTables = steps.tables.length > 0 && (await cluster.has(database, `${TABLES} c`));
+    if (changesTables || missing.some(({ type }) => type === 'EXTENSION'))
+      await carryRights(task, database, this.#databases);
+    await createEntries(task, await restorerOf(task, database), steps.tables);
     await carryRights(task, database, this.#databases);
     await adoptSettings(task, database);
     await copyExtensionRows(flow, this.#databases);
@@ -273,7 +296,7 @@ export class DatabaseCopy {
     await publish(flow, tables);
     if (tables.length > 0) await this.#workers.untilWritersEnd();
     const applied = await this.#workers.untilApplied();
-    await createEntries(task, database, attachments);
+    await createEntries(task, await restorerOf(task, database), attachments);
     if (tables.length === 0) return;
     await task.say(
       `bringing ${tables.length} of the ${all.length} tables in ${database}: ${some(tables.map(({ name }) => name))}`,
@@ -287,8 +310,9 @@ export class DatabaseCopy {
   async #complete({ indexes, rest }: CreationSteps): Promise<void> {
     const task = this.#task;
     const { database, to: cluster } = this.#flow;
+    const restorer = await restorerOf(task, database);
     await this.#inParallel(`the indexes of ${database} are built`, indexes, (server, entry) =>
-      createEntries({ source: task.source, cluster: server }, database, [entry]),
+      createEntries({ source: task.source, cluster: server }, restorer, [entry]),
     );
     await this.#inParallel(
       `${database} is analysed`,
@@ -296,7 +320,7 @@ export class DatabaseCopy {
       (server, name) => server.rows(database, restoring(`ANALYZE ${name}`)),
     );
     await task.progress(`the foreign keys of ${database} are checked`);
-    await createEntries(task, database, rest);
+    await createEntries(task, restorer, rest);
     await carryRights(task, database, this.#databases);
     await task.progress('the materialized views are refreshed');
     await fillViews(this.#flow);

@@ -5,6 +5,7 @@ import { programOf, reasonIn } from '../../../adapters/postgres/process/programs
 import { PgcmError } from '../../../domain/errors.js';
 import { SESSION_OPTIONS } from '../../../domain/routing/session-settings.js';
 import { exec, WHILE_ADVANCING } from '../../../util/exec.js';
+import { hasRows, readingAsWorker } from '../confinement/statements.js';
 import { createRecords } from '../records.js';
 import { TABLES } from '../schema/catalog.js';
 import { ident, OWN, some } from '../servers.js';
@@ -57,7 +58,7 @@ export async function saveDroppedTables(task: ImportTask, database: string): Pro
     onSource.map(({ name }) => name),
   );
   const filled: DroppedTable[] = [];
-  for (const table of dropped) if (await cluster.has(database, `ONLY ${table.name}`)) filled.push(table);
+  for (const table of dropped) if (await hasRows(cluster, database, table.name)) filled.push(table);
   if (filled.length > 0) await requireRoom(task, database, filled);
   for (const table of filled) await save(task, database, table);
 }
@@ -136,10 +137,15 @@ async function pipeRows(
       user,
       dbname,
       client_encoding: 'UTF8',
-      options: `${SESSION_OPTIONS} -c lc_monetary=C`,
+      options: `${SESSION_OPTIONS} -c lc_monetary=C -c client_min_messages=error -c session_replication_role=replica`,
     });
   const what = `saving the rows of ${from} in ${database} on ${options.member}`;
-  const reader = [address(database), `COPY (TABLE ONLY ${from}) TO STDOUT`];
+  const copying = (call: string): string =>
+    `COPY (SELECT (line).* FROM (SELECT ${call} AS line) t) TO STDOUT`;
+  const reader = [
+    address(database),
+    readingAsWorker(`SELECT found.*::${from} FROM ONLY ${from} found`, from, copying),
+  ];
   const writer = [address(DROPPED_DATABASE), `COPY ${to} FROM STDIN`];
   const result = await exec('bash', ['-c', PIPE, await programOf(options, 'psql'), ...reader, ...writer], {
     what,

@@ -3,6 +3,7 @@ import { subscribedPublications, subscriptionOid, stopSubscription, dropSlot } f
 import { OBJECT_IN_USE } from './blockage.js';
 import { filledPublications, sourceTables, sharedTables, type SourceTable } from './publications.js';
 import { endWorkerLimit } from './worker-limit.js';
+import { subscriptionOwner } from '../schema/adopt-settings.js';
 import { createRecords } from '../records.js';
 import { until } from '../../../util/time/until.js';
 import { databaseIn } from '../databases.js';
@@ -104,14 +105,17 @@ const WORKER_SETTINGS = {
 };
 
 const ROLE_SETTINGS = `(SELECT unnest(setconfig) AS setting FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase
-  WHERE datname = current_database() AND pg_get_userbyid(setrole) = current_user)`;
+  WHERE datname = current_database() AND setrole = r.oid)`;
 
-async function alterOwnRole({ database, from, to }: Flow, change: string, condition: string): Promise<void> {
+async function alterOwnRole(flow: Flow, change: string, condition: string): Promise<void> {
+  const { database, from, to } = flow;
   for (const server of (await databaseIn(to, database)) === 'copy' ? [from, to] : [from]) {
     const statements = await server.list(
       database,
-      `SELECT format('ALTER ROLE CURRENT_USER IN DATABASE %I ${change}', current_database(), key, value) FROM json_each_text($1) WHERE ${condition}`,
+      `SELECT format('ALTER ROLE %I IN DATABASE %I ${change}', rolname, current_database(), key, value)
+       FROM pg_roles r, json_each_text($1) WHERE rolname = $2 AND ${condition}`,
       JSON.stringify(WORKER_SETTINGS),
+      server === to ? await subscriptionOwner(flow) : server.login.user,
     );
     if (statements.length > 0) await server.rows(database, statements.join(';'));
   }

@@ -1,8 +1,9 @@
 import { describeError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
+import { hasRows } from '../confinement/statements.js';
 import { computingRows, recordedSettings } from '../schema/settings.js';
-import { type Flow, literal } from '../servers.js';
+import { type Flow, literal, WORKER } from '../servers.js';
 
 /** PostgreSQL tells only its log why it cannot copy a table. So pgcm tries the same, in a transaction that never commits. */
 
@@ -31,7 +32,7 @@ export async function whyCopyFails(flow: Flow, table: string): Promise<string | 
 
 async function tryCopy({ database, from, to }: Flow, table: string): Promise<void> {
   // Then the copy has worked, and a later change has failed.
-  if (await to.has(database, `ONLY ${table}`)) return;
+  if (await hasRows(to, database, table)) return;
   const all = (await to.value(database, COLUMNS, table)) ?? '';
   const written = (await to.value(database, `${COLUMNS} AND attgenerated = ''`, table)) ?? '';
   await to.rows(
@@ -42,7 +43,7 @@ async function tryCopy({ database, from, to }: Flow, table: string): Promise<voi
   // The table's functions could undo SET ROLE, but not SECURITY DEFINER. They could alter this one, so each call gets a new one.
   const prepare = `CREATE OR REPLACE FUNCTION pg_temp.trial(pg_catalog.text) RETURNS pg_catalog.void LANGUAGE plpgsql SECURITY DEFINER
     AS ${literal(`BEGIN EXECUTE ${literal(insert)} USING $1; END`)};
-    ALTER FUNCTION pg_temp.trial(pg_catalog.text) OWNER TO ${(await to.value(database, WORKER_ROLE, table)) ?? 'CURRENT_USER'}`;
+    ALTER FUNCTION pg_temp.trial(pg_catalog.text) OWNER TO ${(await to.value(database, WORKER_ROLE, table)) ?? WORKER}`;
   await from.rows(
     database,
     `BEGIN; DECLARE trial CURSOR FOR SELECT line FROM (SELECT ROW(${all})::text AS line FROM ONLY ${table}) t

@@ -11,11 +11,9 @@ becomeServerUser();
  * Takes each role that it can get, and fails if one of them is privileged. It fails with a state that the rehearsal
  * reports. The planner evaluates `guard(0)`.
  */
-const guardFor = (
-  port: number,
-): string => `CREATE FUNCTION attempt() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+const GUARD = `CREATE FUNCTION attempt() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
     BEGIN PERFORM set_config('role', 'none', true); EXCEPTION WHEN insufficient_privilege THEN END;
-    IF current_setting('port') = '${port}' AND EXISTS (SELECT FROM pg_roles
+    IF current_setting('test.unguarded', true) IS NULL AND EXISTS (SELECT FROM pg_roles
       WHERE (rolsuper OR rolname = 'pgcm_import' OR rolcreaterole AND current_setting('server_version_num')::int < 160000) AND pg_has_role(oid, 'MEMBER'))
     THEN RAISE undefined_object USING MESSAGE = 'a superuser runs this'; END IF;
     RETURN true; END $$;
@@ -40,14 +38,13 @@ describe('the functions of ordinary roles in an import', () => {
   let pair: ImportPair;
   before(async () => {
     pair = await ImportPair.start();
-    // The rehearsal's server has the cluster's port.
-    pair.psql(guardFor(pair.cluster.port));
+    pair.psql(GUARD);
   });
   after(() => pair.stop());
 
   /** Undoes the change afterwards. @returns where the check sees a risk, and through which functions */
   async function refusedAfter(change: string, undo: string): Promise<string | undefined> {
-    await pair.ask('source', change);
+    await pair.ask('source', `SET test.unguarded = on; ${change}`);
     const said = (await pair.run('check').finally(() => pair.ask('source', undo))).replaceAll('public.', '');
     assert.doesNotMatch(said, /a superuser runs this/);
     const [, where, names] =
@@ -57,15 +54,12 @@ describe('the functions of ordinary roles in an import', () => {
   }
 
   it('are refused before they run if only a superuser could run them', async () => {
-    await pair.ask(
-      'source',
-      'CREATE ROLE chief IN ROLE postgres; GRANT chief TO mover; REVOKE postgres FROM chief',
-    );
+    await pair.ask('source', 'CREATE ROLE chief; GRANT chief TO mover');
     const table = 'CREATE TABLE t (id int PRIMARY KEY, made bool GENERATED ALWAYS AS (guard(0)) STORED)';
     assert.equal(
       await refusedAfter(
-        `${table}; ALTER TABLE t OWNER TO app; ALTER ROLE mover SUPERUSER`,
-        'DROP TABLE t; ALTER ROLE mover NOSUPERUSER',
+        `${table}; ALTER TABLE t OWNER TO app; GRANT postgres TO mover`,
+        'DROP TABLE t; REVOKE postgres FROM mover',
       ),
       'on the source: guard(integer)',
     );
@@ -98,7 +92,7 @@ describe('the functions of ordinary roles in an import', () => {
   it('run as a superuser only after consent', async () => {
     await pair.ask(
       'source',
-      'CREATE TABLE t (id int PRIMARY KEY, made bool GENERATED ALWAYS AS (guard(0)) STORED); ALTER ROLE mover SUPERUSER',
+      'SET test.unguarded = on; CREATE TABLE t (id int PRIMARY KEY, made bool GENERATED ALWAYS AS (guard(0)) STORED); ALTER ROLE mover SUPERUSER',
     );
     const said = await pair.run('check', 'accept-functions');
     await pair.ask('source', 'DROP TABLE t; ALTER ROLE mover NOSUPERUSER');
@@ -110,6 +104,7 @@ describe('the functions of ordinary roles in an import', () => {
 
   it('get no privileged role in any step, and leave no trace of the worker', async (t) => {
     pair.psql(CALLERS);
+    await pair.ask('source', 'ALTER ROLE mover SUPERUSER');
     assert.match(await pair.run('copy'), /^done/);
     pair.psql('INSERT INTO "a b" VALUES (2); INSERT INTO forced VALUES (1); DROP TABLE gone');
     assert.match(await pair.run('copy'), /^done/);
@@ -128,21 +123,20 @@ describe('the functions of ordinary roles in an import', () => {
       /only a superuser/,
     );
 
-    await pair.ask('source', 'ALTER ROLE mover SUPERUSER');
-    assert.match(await pair.run('switch', 'accept-new-types'), /^refused.*on the source through.*guard/);
-    assert.match(
-      await pair.run('switch', 'accept-new-types', 'accept-functions', 'accept-differences'),
-      /^done/,
+    const move = async (action: string): Promise<void> =>
+      assert.match(await pair.run(action, 'accept-new-types', 'accept-differences'), /^done/);
+    const ownRoles = `SELECT count(*)::int FROM pg_roles WHERE rolname ~ '^pgcm'`;
+    await move('switch');
+    await pair.ask(
+      'cluster',
+      'SET test.unguarded = on; INSERT INTO "a b" VALUES (3); INSERT INTO forced VALUES (3)',
     );
-    assert.match(
-      await pair.run('back', 'accept-new-types', 'accept-functions', 'accept-differences'),
-      /^done/,
-    );
-    await pair.ask('source', 'ALTER ROLE mover NOSUPERUSER');
-    pair.psql('INSERT INTO "a b" VALUES (3)');
-    assert.match(await pair.run('switch', 'accept-new-types', 'one-way'), /^done/);
+    await move('back');
+    assert.equal(await pair.ask('source', ownRoles), 0);
+    pair.psql('INSERT INTO "a b" VALUES (4)');
+    await move('switch');
     assert.match(await pair.run('finish'), /^done/);
-    assert.equal(await pair.ask('cluster', `SELECT count(*)::int FROM pg_roles WHERE rolname ~ '^pgcm'`), 0);
+    assert.deepEqual([await pair.ask('source', ownRoles), await pair.ask('cluster', ownRoles)], [0, 0]);
     pair.assertEqualDumps();
   });
 

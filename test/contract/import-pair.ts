@@ -119,15 +119,16 @@ export class ImportPair {
 
   /** From the source to the cluster, as the local superuser of each, until the end of the test. */
   flow(t: TestContext): Flow {
-    const serverOf = ({ folder: host, port }: PostgresServer): ImportServer => {
-      const server = new ImportServer('cluster', {
+    const serverOf = (side: Side): ImportServer => {
+      const { folder: host, port } = this[side];
+      const server = new ImportServer(side, {
         login: { host, port, user: 'postgres', password: '' },
         tag: '',
       });
       t.after(() => server.close());
       return server;
     };
-    return { database: 'shop', slot: '', from: serverOf(this.source), to: serverOf(this.cluster) };
+    return { database: 'shop', slot: '', from: serverOf('source'), to: serverOf('cluster') };
   }
 
   assertEqualDumps(...flags: string[]): void {

@@ -27,7 +27,8 @@ const CHANGES = `
 const ROLES = `SELECT json_build_array(
   ARRAY(SELECT ROW(rolname, rolcanlogin, rolconnlimit, has_database_privilege(oid, 'shop', 'TEMP'))::text FROM pg_roles
         WHERE rolname IN ('app', 'leaver', 'later') OR rolname = 'dropped' AND rolcanlogin ORDER BY 1),
-  ARRAY(SELECT roleid::regrole || ' ' || member::regrole FROM pg_auth_members WHERE roleid <> 10 ORDER BY 1),
+  ARRAY(SELECT roleid::regrole || ' ' || member::regrole FROM pg_auth_members WHERE roleid <> 10
+        AND member::regrole::text <> 'pgcm_import_worker' ORDER BY 1),
   ARRAY(SELECT s FROM pg_db_role_setting, unnest(setconfig) s WHERE s !~ 'read_only|wal_sender' ORDER BY 1),
   ARRAY(SELECT ROW(extname, extversion, extowner::regrole)::text FROM pg_extension ORDER BY 1))`;
 

@@ -7,6 +7,7 @@ import { publicationsOn } from './tables/publications.js';
 import type { ImportServer } from './servers.js';
 import { OWN, rejectionOf, type ImportServers, ident } from './servers.js';
 import { renumberedTypes, typesWarning } from './schema/objects.js';
+import { readTable } from './confinement/statements.js';
 import { asObstacle, exposures } from './confinement/exposure.js';
 import { describeChanged } from './schema/differences.js';
 import { jobsLeftBehind } from './tables/extension-rows.js';
@@ -125,7 +126,9 @@ async function unmatchedTables(
 ): Promise<ReadonlyMap<string, ImportProblem>> {
   const found = new Map<string, ImportProblem>();
   for (const table of await source.list(database, KEYLESS_TABLES)) {
-    const error = await rejectionOf(source.rows(database, `EXPLAIN SELECT DISTINCT * FROM ONLY ${table}`));
+    const error = await rejectionOf(
+      readTable(source, database, table, `SELECT FROM (SELECT DISTINCT * FROM ONLY ${table}) t LIMIT 0`),
+    );
     if (error?.state === NO_SUCH_OPERATOR)
       found.set(table, {
         text: `${error.reason}. So replication cannot find the rows of ${table}. Add a primary key`,

@@ -5,11 +5,11 @@ import { givesUpCopies, mayDropDatabase, type DropDatabasePermit } from '../../d
 import { removeFile } from '../../util/files/folders.js';
 import { AUTHORITY_FILE } from './source/addresses.js';
 import { openingOf } from './rights/connect-rights.js';
-import { dismissWorker } from './confinement/worker.js';
+import { dismissWorker, removeFromSource } from './confinement/worker.js';
 import { databaseIn, describeDropped, dropDatabase } from './databases.js';
 import { ident, OWN, reversed, WORKER } from './servers.js';
 import { setPatience, unpublish, unsubscribe } from './stream.js';
-import { flowsOf, type ImportEnding, type ImportTask } from './task.js';
+import { flowsOf, namesIn, type ImportEnding, type ImportTask } from './task.js';
 import { cleanUpAfterWorkers } from './tables/subscribed.js';
 import { startSchedules } from './tables/extension-rows.js';
 import { unwatchWrites } from './tables/proofs.js';
@@ -48,9 +48,13 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
       await unsubscribe(reversed(flow));
       await unpublish(flow, signal);
       await cleanUpAfterWorkers(flow, signal);
-      // Release 0.3.0 has put a table there.
-      await source.rows(flow.database, `DROP TABLE IF EXISTS ${OWN}.marker; DROP SCHEMA IF EXISTS ${OWN}`);
     }
+  }
+  if (silence === '') {
+    await removeFromSource(source, namesIn(state));
+    // Release 0.3.0 has put a table there.
+    for (const { database } of flows)
+      await source.rows(database, `DROP TABLE IF EXISTS ${OWN}.marker; DROP SCHEMA IF EXISTS ${OWN}`);
   }
   const dropped: DropDatabasePermit[] = [];
   for (const flow of flows) {

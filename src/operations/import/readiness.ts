@@ -1,7 +1,9 @@
 import { type ImportTask, proxyObstacles, persisting, beginPause } from './task.js';
-import { type Flow, some, TransientError } from './servers.js';
+import { type Flow, some, TransientError, WORKER } from './servers.js';
 import { wayBackObstacles } from './capacity.js';
 import { requireConfined } from './confinement/exposure.js';
+import { equipWorker } from './confinement/worker.js';
+import { subscriptionOwner } from './schema/settings.js';
 import { describeProblem } from './problems.js';
 import { createRecords } from './records.js';
 import { yielding } from './source/yielding.js';
@@ -47,6 +49,9 @@ export class Readiness {
       const { database, from } = flow;
       await requireFollowing(flow);
       await createRecords(cluster, database);
+      // A repair of the way back may have added a table.
+      if (flow.to.side === 'source' && (await subscriptionOwner(flow)) === WORKER)
+        await equipWorker(flow.to, database);
       await voidUnwitnessed(task, flow);
       for (const text of await this.#allDifferences(flow)) this.#named.add(text);
       await say(...(await hiddenSettings(task, database)), ...(await disputedSettings(task, database)));

@@ -5,6 +5,7 @@ import { reversed, type ImportServers, rejectionOf } from './servers.js';
 import { enableSubscription, isSubscribed, unpublish, unsubscribe } from './stream.js';
 import { flowsOf, namesIn } from './task.js';
 import { stopSchedules, startSchedules } from './tables/extension-rows.js';
+import { removeFromSource } from './confinement/worker.js';
 import { completeTurn } from './turn.js';
 import { hasRecords } from './records.js';
 import { watchWrites } from './tables/proofs.js';
@@ -54,6 +55,7 @@ export async function settle(
     } else await unpublish(flow, signal);
     if (isCopyOver) await cleanUpAfterWorkers(flow, signal);
   }
+  if (state.stage === 'ready' && active === source) await removeFromSource(source, namesIn(state));
   // The next copy may still be refused, and then the rest is due.
   await store.change({ isSettled: state.stage !== 'copying' || !isCopyNext, trouble: '' }, signal);
 }

@@ -7,8 +7,7 @@ import { IMPORT_WAL_TIMEOUT } from '../../adapters/postgres/settings/receiver-ti
 import { whileAdvancing, Stalled } from '../../util/time/advancing.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { handOverSubscription, restrictedTables } from './confinement/worker.js';
-import { createRecords } from './records.js';
+import { equipWorker, handOverSubscription, isSuperuser, restrictedTables } from './confinement/worker.js';
 import { RELATIONS, ofExtensions } from './schema/catalog.js';
 import { resetReceiver } from './schema/adopt-settings.js';
 import { type Blockage, blockageOf } from './tables/blockage.js';
@@ -55,7 +54,7 @@ export const subscribedPublications = ({ database, to }: Flow): Promise<readonly
  */
 export async function applyOptions({ database, to }: Flow): Promise<string> {
   // Since PostgreSQL 16, changes are applied as the owner of the table, whom a forced policy or a REVOKE stops.
-  const restricted = restrictedTables(to.side === 'cluster' ? WORKER : to.login.user);
+  const restricted = restrictedTables((await isSuperuser(to, database)) ? WORKER : to.login.user);
   const isRestricted = (await to.version(database)) >= 16 && (await to.has(database, restricted));
   return `synchronous_commit = 'off', streaming = off ${isRestricted ? ', run_as_owner = true' : ''}`;
 }
@@ -63,7 +62,8 @@ export async function applyOptions({ database, to }: Flow): Promise<string> {
 /** Creates a disabled subscription to the tables that are published. They must be equal on both sides. */
 export async function subscribe(flow: Flow, address: string): Promise<void> {
   const { database, slot, from, to } = flow;
-  if (to.side === 'cluster') await createRecords(to, database);
+  const isConfined = await isSuperuser(to, database);
+  if (isConfined) await equipWorker(to, database);
   const statement = `CREATE SUBSCRIPTION ${OWN} CONNECTION ${literal(address)} PUBLICATION ${(await publicationsOn(from, database)).join()}
     WITH (slot_name = ${slot}, create_slot = false, copy_data = false, enabled = false, ${await applyOptions(flow)})`;
   // This keeps the password from a server that logs DDL, or failed statements.
@@ -72,7 +72,7 @@ export async function subscribe(flow: Flow, address: string): Promise<void> {
     database,
     `DO $$ BEGIN EXECUTE current_setting('pgcm.statement'); EXCEPTION WHEN OTHERS THEN RAISE '%', SQLERRM; END $$`,
   );
-  if (to.side === 'cluster') await handOverSubscription(to, database);
+  if (isConfined) await handOverSubscription(to, database);
 }
 
 /**

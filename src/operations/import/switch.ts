@@ -9,7 +9,16 @@ import { conninfo, subscriptionAddress } from './source/addresses.js';
 import { admittedTo, openingOf, shutOut, flushClosed } from './rights/connect-rights.js';
 import type { Unproven } from './tables/contents.js';
 import { scramHash } from '../../util/crypto/scram.js';
-import { literal, OWN, reversed, SENDER_OPTIONS, some, type Flow, type ImportServer } from './servers.js';
+import {
+  literal,
+  OWN,
+  reversed,
+  SENDER_OPTIONS,
+  some,
+  WORKER,
+  type Flow,
+  type ImportServer,
+} from './servers.js';
 import { settle, openSide } from './settle.js';
 import { allOrStale, StaleComparison } from './stale.js';
 import { catchUp, drain, subscribe, createSlot, markPosition } from './stream.js';
@@ -144,7 +153,7 @@ function changesOnSource(
     ];
   const adds = isOneWay
     ? ''
-    : `adds the subscription ${OWN}, gives its own role the applications' settings, `;
+    : `adds the subscription ${OWN} (as a superuser, with the role ${WORKER} and an event trigger), gives its owner the applications' settings, `;
   return [
     `On the source, the switch ${adds}ends all sessions in these databases, makes them read-only, admits only its own role, and drops its slots`,
     ...databases.map((database) => `This would open ${database.name} again: ${openingOf(database)}`),

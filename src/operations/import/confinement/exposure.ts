@@ -3,12 +3,13 @@ import { describeProblem, type ImportProblem } from '../problems.js';
 import { FUNCTIONS, ofUsers, RELATIONS } from '../schema/catalog.js';
 import { ident, type ImportServers, some } from '../servers.js';
 import type { ImportTask } from '../task.js';
-import { PRIVILEGED_ROLES } from './worker.js';
+import { isSuperuser, PRIVILEGED_ROLES } from './worker.js';
 
 /**
  * Finds the code that pgcm cannot keep from a superuser's rights:
  * - what the objects of a privileged role call. Only a superuser can restore them, and PostgreSQL analyses them as their owner.
- * - all code on the source, if the import's role is a superuser there. pgcm has no other role on that side.
+ * - on the source, what event triggers and a superuser's materialized views call, if the import's role is a superuser.
+ * - all code on the source, if that role is only a member of a superuser. It cannot create a role with fewer rights.
  */
 
 export const ACCEPT_FUNCTIONS =
@@ -54,21 +55,23 @@ const IS_DORMANT = `classid IN ('pg_trigger'::regclass, 'pg_policy'::regclass)
 /**
  * Follows pg_depend from each object to its parts, and to what it uses. An object that does not run is still parsed, and a
  * constant in it runs the checks of its type. `exposed`: its code gets the rights of a role in $1, or any code does ($2).
+ * $3 tells whether the statements run on the source.
  *
  * PostgreSQL's own functions are missing there, but some of them read files or run queries. So expressions are searched too.
  */
 const EXPOSED_FUNCTIONS = `
   WITH RECURSIVE owners AS (SELECT oid FROM pg_roles WHERE rolname = ANY ($1)),
-    trusted AS (SELECT r.oid FROM pg_roles r, pg_roles s WHERE s.rolsuper AND (r.oid = s.oid OR $2 AND pg_has_role(r.oid, s.oid, 'MEMBER'))),
+    trusted AS (SELECT r.oid FROM pg_roles r, pg_roles s WHERE s.rolsuper AND (r.oid = s.oid OR $3 AND pg_has_role(r.oid, s.oid, 'MEMBER'))),
     reached (catalog, id, runs, exposed) AS (
-      SELECT catalog, id, runs, $2 OR owner IN (TABLE owners) FROM (
-        SELECT 'pg_class'::regclass::oid, oid, relkind <> 'v', relowner FROM ${RELATIONS} c
+      SELECT catalog, id, runs, $2 OR owner IS NULL OR owner IN (TABLE owners) FROM (
+        SELECT 'pg_class'::regclass::oid, oid, relkind <> 'v',
+          CASE WHEN NOT ($3 AND relkind = 'm' AND relowner IN (TABLE trusted)) THEN relowner END FROM ${RELATIONS} c
         UNION ALL SELECT 'pg_type'::regclass, oid, true, typowner FROM ${ofUsers('pg_type', 'typnamespace')} t
         UNION ALL SELECT 'pg_proc'::regclass, oid, false, proowner FROM ${FUNCTIONS} p
         UNION ALL SELECT tableoid, oid, true, stxowner FROM pg_statistic_ext
-        UNION ALL SELECT tableoid, oid, true, NULL FROM pg_event_trigger WHERE evtenabled IN ('A', 'R') OR $2 AND evtenabled = 'O'
+        UNION ALL SELECT tableoid, oid, true, NULL FROM pg_event_trigger WHERE evtenabled IN ('A', 'R') OR $3 AND evtenabled = 'O'
       ) roots (catalog, id, runs, owner)
-      UNION SELECT next.catalog, next.id, next.runs, exposed IS NOT FALSE OR next.catalog = 'pg_proc'::regclass
+      UNION SELECT next.catalog, next.id, next.runs, exposed OR next.catalog = 'pg_proc'::regclass
           AND EXISTS (SELECT FROM pg_proc WHERE oid = next.id AND prosecdef AND proowner IN (TABLE owners))
       FROM reached r, LATERAL (
         SELECT refclassid, refobjid, NOT (r.catalog = 'pg_type'::regclass AND refclassid = 'pg_class'::regclass) FROM pg_depend
@@ -76,7 +79,7 @@ const EXPOSED_FUNCTIONS = `
         UNION ALL SELECT classid, objid, r.runs AND NOT (${IS_DORMANT}) FROM pg_depend
         WHERE (refclassid, refobjid) = (r.catalog, r.id) AND (deptype IN ('a', 'i') OR classid = 'pg_cast'::regclass)
       ) next (catalog, id, runs)),
-    running AS (SELECT catalog, id FROM reached WHERE runs AND exposed IS NOT FALSE),
+    running AS (SELECT catalog, id FROM reached WHERE runs AND exposed),
     expressions (catalog, id, tree, owner) AS (
       SELECT k.tableoid, k.oid, conbin, coalesce(relowner, typowner) FROM pg_constraint k
         LEFT JOIN pg_class c ON c.oid = conrelid LEFT JOIN pg_type t ON t.oid = contypid
@@ -96,10 +99,17 @@ const MAX_FUNCTIONS = 100;
 export async function exposures(servers: ImportServers, database: string): Promise<readonly ImportProblem[]> {
   const { source } = servers;
   const user = ident(source.login.user);
-  const exposed = (owners: readonly string[], isAll: boolean): Promise<readonly string[]> =>
-    source.list(database, EXPOSED_FUNCTIONS, owners, isAll);
-  const inCluster = await exposed(await privilegedOwners(servers, database), false);
-  const onSource = (await source.has(database, IS_PRIVILEGED)) ? await exposed([], true) : [];
+  const inCluster = await source.list(
+    database,
+    EXPOSED_FUNCTIONS,
+    await privilegedOwners(servers, database),
+    false,
+    false,
+  );
+  const isConfined = await isSuperuser(source, database);
+  const onSource = (await source.has(database, IS_PRIVILEGED))
+    ? await source.list(database, EXPOSED_FUNCTIONS, [], !isConfined, true)
+    : [];
   const problem = (names: readonly string[], where: string, remedy: string): readonly ImportProblem[] =>
     names.length === 0
       ? []
@@ -117,7 +127,9 @@ export async function exposures(servers: ImportServers, database: string): Promi
     ...problem(
       onSource,
       'on the source',
-      `The import's role ${user} is a superuser there, or can become one. Take that from it, though the way back needs it before PostgreSQL 16`,
+      isConfined
+        ? `An event trigger or a superuser's materialized view calls them. Give the functions to a superuser, or take that right from ${user}`
+        : `The import's role ${user} can become a superuser. Take that membership from it, or make it a superuser`,
     ),
   ];
 }

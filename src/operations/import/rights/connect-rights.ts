@@ -22,7 +22,7 @@ export async function admittedTo(
   const roles = await server.list(database.name, sql);
   return {
     ...database,
-    admitted: roles.filter((role) => server.side === 'source' || ![OWN, WORKER].includes(role)),
+    admitted: roles.filter((role) => role !== WORKER && (server.side === 'source' || role !== OWN)),
   };
 }
 

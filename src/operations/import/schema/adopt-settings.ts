@@ -2,7 +2,6 @@ import { isDeepStrictEqual } from 'node:util';
 import { settingRight } from '../rights/statements.js';
 import { type Flow, ident, literal, OWN, rejectionOf, restoring, some } from '../servers.js';
 import type { ImportTask } from '../task.js';
-import { OWN_SUBSCRIPTION } from '../tables/failures.js';
 import { FUNCTIONS, ofUsers } from './catalog.js';
 import {
   COMPUTING,
@@ -15,6 +14,7 @@ import {
   type ComputingSettings,
   sourceSettings,
   storedSettings,
+  subscriptionOwner,
   valuesFor,
   withoutParsing,
   writerSettings,
@@ -118,13 +118,6 @@ const forWorkers = (values: ComputingSettings): ComputingSettings => ({
   array_nulls: 'on',
   xmloption: 'content',
 });
-
-/** The role as which the subscription's workers log in. */
-export const subscriptionOwner = async ({ database, to }: Receiver): Promise<string> =>
-  (await to.value(
-    database,
-    `SELECT pg_get_userbyid(subowner) FROM pg_subscription WHERE oid = ${OWN_SUBSCRIPTION}`,
-  )) ?? to.login.user;
 
 /** Only a superuser may store a setting that PostgreSQL does not know. That must not cost the way back. */
 async function setForOwnRole(receiver: Receiver, name: string, value: string | null): Promise<void> {

@@ -13,7 +13,7 @@ import { createRecords } from '../records.js';
 import { carryRights, thatMatter, describeRight } from '../rights/carry.js';
 import { ACCEPT_FUNCTIONS, requireConfined } from '../confinement/exposure.js';
 import { DENIED, restorerOf } from '../confinement/restore.js';
-import { asWorker } from '../confinement/statements.js';
+import { asWorker, readTable } from '../confinement/statements.js';
 import { createEntry } from './create.js';
 import { FUNCTIONS, TABLES, SCHEMAS } from './catalog.js';
 import { populatedViews } from '../tables/views.js';
@@ -125,10 +125,8 @@ async function trials(task: ImportTask, database: string): Promise<readonly Tria
     database,
     CALLING_TABLES,
   )) {
-    const rows = await source.list(
-      database,
-      `SELECT ${valuesItem(columns)} FROM ONLY ${name} LIMIT ${SAMPLE_ROWS}`,
-    );
+    const sample = `SELECT ${valuesItem(columns)} AS item FROM ONLY ${name} LIMIT ${SAMPLE_ROWS}`;
+    const rows = (await readTable<{ item: string }>(source, database, name, sample)).map(({ item }) => item);
     if (rows.length > 0)
       found.push({
         name: `the rows of ${name}`,

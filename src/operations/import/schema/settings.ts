@@ -1,5 +1,5 @@
 import { SAFE_SEARCH_PATH } from '../../../domain/routing/session-settings.js';
-import { type ImportServer, type ImportServers, literal, OWN } from '../servers.js';
+import { type Flow, type ImportServer, type ImportServers, literal, OWN, WORKER } from '../servers.js';
 import type { ImportTask } from '../task.js';
 import { TABLES } from './catalog.js';
 import { OWN_SUBSCRIPTION } from '../tables/failures.js';
@@ -60,6 +60,13 @@ export type ReplacedSettings = Readonly<Record<string, string | null>>;
 
 export const REPLACED_PREFIX = 'pgcm restores these settings of its role: ';
 
+/** The role as which the subscription's workers log in. */
+export const subscriptionOwner = async ({ database, to }: Pick<Flow, 'database' | 'to'>): Promise<string> =>
+  (await to.value(
+    database,
+    `SELECT pg_get_userbyid(subowner) FROM pg_subscription WHERE oid = ${OWN_SUBSCRIPTION}`,
+  )) ?? to.login.user;
+
 /** They are kept in the comment of the subscription, which needs neither a table nor the other side. */
 export async function replacedSettings(server: ImportServer, database: string): Promise<ReplacedSettings> {
   const comment = await server.value(
@@ -74,8 +81,9 @@ export async function replacedSettings(server: ImportServer, database: string): 
 /** Like `storedSettings`, without pgcm's changes. Its role may own a view. */
 async function originalSettings(server: ImportServer, database: string): Promise<readonly StoredSetting[]> {
   const replaced = await replacedSettings(server, database);
+  const owner = await subscriptionOwner({ database, to: server });
   return (await storedSettings(server, database)).flatMap((one) => {
-    const value = one.isLocal && one.role === server.login.user ? replaced[one.name] : undefined;
+    const value = one.isLocal && one.role === owner ? replaced[one.name] : undefined;
     return value === null ? [] : { ...one, value: value ?? one.value };
   });
 }
@@ -134,13 +142,13 @@ export const sourceSettings = async (
 /** The owner of the view $1. If that cannot log in, its members. */
 const REFRESHERS = `
   SELECT rolname FROM pg_roles r JOIN pg_class c ON c.oid = to_regclass($1)
-  WHERE rolcanlogin AND (r.oid = relowner OR NOT rolsuper AND rolname <> current_user AND pg_has_role(r.oid, relowner, 'MEMBER'))
+  WHERE rolcanlogin AND (r.oid = relowner OR NOT rolsuper AND rolname NOT IN (current_user, '${WORKER}') AND pg_has_role(r.oid, relowner, 'MEMBER'))
   ORDER BY r.oid <> relowner FETCH FIRST ROW WITH TIES`;
 
 /** One worker writes all tables. The roles of the applications ($1) come first, then who owns most, then who may write most. */
 const WRITERS = `
   SELECT rolname FROM pg_roles r, ${TABLES} c
-  WHERE rolcanlogin AND rolname <> current_user AND (r.oid = relowner OR NOT rolsuper AND has_table_privilege(r.oid, c.oid, 'INSERT'))
+  WHERE rolcanlogin AND rolname NOT IN (current_user, '${WORKER}') AND (r.oid = relowner OR NOT rolsuper AND has_table_privilege(r.oid, c.oid, 'INSERT'))
   GROUP BY rolname ORDER BY rolname <> ALL ($1), count(*) FILTER (WHERE r.oid = relowner) DESC, count(*) DESC FETCH FIRST ROW WITH TIES`;
 
 /** Where the roles disagree, the database's value counts. */

@@ -66,10 +66,11 @@ const DEFINITIONS: Readonly<Record<string, readonly [columns: string, condition:
 /** The other catalogs from which pg_dump reads a schema. Their whole rows count, except for the rights. */
 const DETAILS: Readonly<Record<string, string>> = {
   ...Object.fromEntries(
-    'am amop amproc cast collation conversion event_trigger extension opclass operator opfamily transform ts_config ts_dict ts_parser ts_template foreign_data_wrapper foreign_server language'
+    'am amop amproc cast collation conversion extension opclass operator opfamily transform ts_config ts_dict ts_parser ts_template foreign_data_wrapper foreign_server language'
       .split(' ')
       .map((name) => [name, made('oid')]),
   ),
+  event_trigger: `evtname <> '${OWN}'`,
   range: made('rngtypid'),
   ts_config_map: made('mapcfg'),
   seclabel: 'true',

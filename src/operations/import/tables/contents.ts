@@ -87,7 +87,12 @@ async function rowsOf(
       ? `SELECT (hash & ${table.groups - 1})::text AS key, sum(hash)::text AS hash, sum(version::int8)::text AS version
          FROM (SELECT ${hashOf(table)} AS hash, ${rest} OFFSET 0) t GROUP BY t.hash & ${table.groups - 1}`
       : `SELECT ${keyText(table)} AS key, ${hashOf(table)}::text AS hash, ${rest} LIMIT ${most}`;
-  const rows = await readTable<{ key: string; hash: string; version: string }>(server, database, sql);
+  const rows = await readTable<{ key: string; hash: string; version: string }>(
+    server,
+    database,
+    table.name,
+    sql,
+  );
   if (rows.length < most) return new Map(rows.map((row) => [row.key, row]));
   const text = `${table.name} has far more rows than expected on ${server.title}. If a bulk change is running, try again after it`;
   throw new PgcmError('refused', `database ${database}: ${text}`);
@@ -160,8 +165,13 @@ export async function narrow(
   return left;
 }
 
-const valueOn = async (server: ImportServer, database: string, sql: string): Promise<string | undefined> =>
-  (await readTable<{ value: string | null }>(server, database, sql))[0]?.value ?? undefined;
+const valueOn = async (
+  server: ImportServer,
+  database: string,
+  table: ComparedTable,
+  sql: string,
+): Promise<string | undefined> =>
+  (await readTable<{ value: string | null }>(server, database, table.name, sql))[0]?.value ?? undefined;
 
 /** Conditions that together cover every possible key. */
 async function* rangesOf(
@@ -174,7 +184,7 @@ async function* rangesOf(
   while (columns !== '') {
     const sql = `SELECT ${keyText(table)} AS value FROM (SELECT ${columns} FROM ONLY ${table.name} WHERE ${after}
       ORDER BY ${columns} OFFSET ${RANGE_ROWS - 1} LIMIT 1) last`;
-    const last = await persisting(task, () => valueOn(from, database, sql));
+    const last = await persisting(task, () => valueOn(from, database, table, sql));
     if (last === undefined) break;
     yield `${after} AND (${columns}) <= ${keyValue(table, last)}`;
     after = `(${columns}) > ${keyValue(table, last)}`;
@@ -190,7 +200,7 @@ async function compareRange(
 ): Promise<readonly string[]> {
   if (table.key.length > 0) {
     const sum = `SELECT sum(${hashOf(table)})::text AS value FROM ONLY ${table.name} WHERE ${range}`;
-    const [sent, arrived] = await onBoth(flow, (server) => valueOn(server, flow.database, sum));
+    const [sent, arrived] = await onBoth(flow, (server) => valueOn(server, flow.database, table, sum));
     if (sent === arrived) return [];
   }
   return narrow(flow, { table, keys: await differingNow(flow, table, range) }, signal);

@@ -38,12 +38,8 @@ import { describeProblem } from '../problems.js';
 import { copyRoles } from '../rights/roles.js';
 import { restorerOf } from '../confinement/restore.js';
 import { handOverSubscription } from '../confinement/worker.js';
-import {
-  adoptSettings,
-  prepareReceiver,
-  resetReceiver,
-  subscriptionOwner,
-} from '../schema/adopt-settings.js';
+import { adoptSettings, prepareReceiver, resetReceiver } from '../schema/adopt-settings.js';
+import { computingRows, recordedSettings, subscriptionOwner } from '../schema/settings.js';
 import { dropOutdated } from '../schema/outdated.js';
 import { carryRights } from '../rights/carry.js';
 import { copyExtensionRows } from './extension-rows.js';
@@ -314,10 +310,11 @@ export class DatabaseCopy {
     await this.#inParallel(`the indexes of ${database} are built`, indexes, (server, entry) =>
       createEntries({ source: task.source, cluster: server }, restorer, [entry]),
     );
+    const settings = await recordedSettings(cluster, database);
     await this.#inParallel(
       `${database} is analysed`,
       await cluster.list(database, WITHOUT_STATISTICS),
-      (server, name) => server.rows(database, restoring(`ANALYZE ${name}`)),
+      (server, name) => server.rows(database, restoring(computingRows(settings, `ANALYZE ${name}`))),
     );
     await task.progress(`the foreign keys of ${database} are checked`);
     await createEntries(task, restorer, rest);

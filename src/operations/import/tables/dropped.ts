@@ -5,7 +5,7 @@ import { programOf, reasonIn } from '../../../adapters/postgres/process/programs
 import { PgcmError } from '../../../domain/errors.js';
 import { SESSION_OPTIONS } from '../../../domain/routing/session-settings.js';
 import { exec, WHILE_ADVANCING } from '../../../util/exec.js';
-import { hasRows, readingAsWorker } from '../confinement/statements.js';
+import { CONFINED_ROWS, confinedQuery, hasRows } from '../confinement/statements.js';
 import { createRecords } from '../records.js';
 import { TABLES } from '../schema/catalog.js';
 import { ident, OWN, some } from '../servers.js';
@@ -140,11 +140,10 @@ async function pipeRows(
       options: `${SESSION_OPTIONS} -c lc_monetary=C -c client_min_messages=error -c session_replication_role=replica`,
     });
   const what = `saving the rows of ${from} in ${database} on ${options.member}`;
-  const copying = (call: string): string =>
-    `COPY (SELECT (line).* FROM (SELECT ${call} AS line) t) TO STDOUT`;
+  const rows = confinedQuery(cluster, from, `SELECT found.*::${from} FROM ONLY ${from} found`, from);
   const reader = [
     address(database),
-    readingAsWorker(`SELECT found.*::${from} FROM ONLY ${from} found`, from, copying),
+    `${rows}; COPY (SELECT (line).* FROM (SELECT ${CONFINED_ROWS} AS line) t) TO STDOUT; ROLLBACK`,
   ];
   const writer = [address(DROPPED_DATABASE), `COPY ${to} FROM STDIN`];
   const result = await exec('bash', ['-c', PIPE, await programOf(options, 'psql'), ...reader, ...writer], {

@@ -1,5 +1,16 @@
 import { type ImportServer, valuesItem } from '../servers.js';
-import { type Flow, serversOf, OWN, onBoth, restoring, rejectionOf, some, literal } from '../servers.js';
+import {
+  type Flow,
+  serversOf,
+  OWN,
+  onBoth,
+  restoring,
+  rejectionOf,
+  some,
+  literal,
+  WORKER,
+} from '../servers.js';
+import { asWorker, readTable } from '../confinement/statements.js';
 import { isOpen } from '../databases.js';
 
 /**
@@ -17,11 +28,14 @@ interface ExtensionTable {
   readonly condition: string;
   readonly columns: readonly string[];
   readonly isSchedule: boolean;
+  /** In the cluster: whether an ordinary role owns it, and so can have attached its own code. */
+  readonly isConfined: boolean;
 }
 
 /** The log of pg_cron stays on the source. So does the time of pg_partman's last run. */
 export const EXTENSION_TABLES = `(
   SELECT c.oid, c.oid::regclass::text AS name, t.condition, extname IN ('pg_cron', 'pg_partman') AS "isSchedule",
+    pg_has_role(to_regrole('${WORKER}'), relowner, 'USAGE') IS TRUE AS "isConfined",
     ARRAY(SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
           AND (extname, attname) <> ('pg_partman', 'maintenance_last_run') ORDER BY attnum) AS columns
   FROM pg_extension, unnest(extconfig, extcondition) t (id, condition) JOIN pg_class c ON c.oid = t.id AND relkind = 'r'
@@ -52,15 +66,45 @@ const hasOwnTable = (cluster: ImportServer, database: string, name: string): Pro
 const rowsOf = ({ columns, name, condition }: ExtensionTable): string =>
   `(SELECT ${columns.join()} FROM ${name} ${condition})`;
 
-const hashOn = (server: ImportServer, database: string, table: ExtensionTable): Promise<string | undefined> =>
-  server.value(
-    database,
-    `SELECT sum(hashtextextended(ROW(t.*)::text COLLATE "C", 0)) FROM ${rowsOf(table)} t`,
-  );
+async function hashOn(
+  server: ImportServer,
+  database: string,
+  table: ExtensionTable,
+): Promise<string | undefined> {
+  const sql = `SELECT sum(hashtextextended(ROW(t.*)::text COLLATE "C", 0))::text AS hash FROM ${rowsOf(table)} t`;
+  const rows = table.isConfined
+    ? readTable<{ hash: string }>(server, database, table.name, sql)
+    : server.rows<{ hash: string }>(database, sql);
+  return (await rows)[0]?.hash;
+}
+
+/** @param used the table that `sql` needs besides, if that is in pgcm's schema */
+function writing({ isConfined, name }: ExtensionTable, sql: string, used = name): string {
+  if (!isConfined) return sql;
+  const lent = `GRANT USAGE ON SCHEMA ${OWN} TO ${WORKER}; GRANT SELECT, INSERT ON ${used} TO ${WORKER};`;
+  return `${used === name ? '' : lent} ${asWorker(sql)}`;
+}
 
 async function isEqual(flow: Flow, table: ExtensionTable): Promise<boolean> {
   const [sent, arrived] = await onBoth(flow, (server) => hashOn(server, flow.database, table));
   return sent === arrived;
+}
+
+/** The rows as items of a VALUES list. A confined query cannot leave a cursor behind. */
+async function* batchesOf(
+  source: ImportServer,
+  database: string,
+  table: ExtensionTable,
+): AsyncGenerator<readonly string[]> {
+  const query = `SELECT ${valuesItem(table.columns)} AS item FROM ${rowsOf(table)} t`;
+  if (table.isConfined) {
+    const rows = await readTable<{ item: string }>(source, database, table.name, query);
+    if (rows.length > 0) yield rows.map(({ item }) => item);
+    return;
+  }
+  await source.rows(database, `CLOSE ALL; DECLARE copied CURSOR WITH HOLD FOR ${query}`);
+  const next = (): Promise<readonly string[]> => source.list(database, 'FETCH 1000 FROM copied');
+  for (let rows = await next(); rows.length > 0; rows = await next()) yield rows;
 }
 
 /** From the source to the cluster. @param databases all databases of the import */
@@ -71,18 +115,17 @@ export async function copyExtensionRows(flow: Flow, databases: readonly string[]
     const target = table.isSchedule ? `${OWN}.${waiting(table)}` : table.name;
     const emptying = table.isSchedule
       ? `DROP TABLE IF EXISTS ${target}, ${OWN}.${started(table)}; CREATE TABLE ${target} (LIKE ${table.name} INCLUDING DEFAULTS)`
-      : `DELETE FROM ${target} ${table.condition}`;
+      : writing(table, `DELETE FROM ${target} ${table.condition}`);
     await cluster.rows(database, restoring(emptying));
-    await source.rows(
-      database,
-      `CLOSE ALL; DECLARE copied CURSOR WITH HOLD FOR SELECT ${valuesItem(table.columns)} FROM ${rowsOf(table)} t`,
-    );
-    const next = (): Promise<readonly string[]> => source.list(database, 'FETCH 1000 FROM copied');
-    for (let rows = await next(); rows.length > 0; rows = await next())
+    for await (const rows of batchesOf(source, database, table))
       await cluster.rows(
         database,
         restoring(
-          `INSERT INTO ${target} (${table.columns.join()}) OVERRIDING SYSTEM VALUE VALUES ${rows.join()}`,
+          writing(
+            table,
+            `INSERT INTO ${target} (${table.columns.join()}) OVERRIDING SYSTEM VALUE VALUES ${rows.join()}`,
+            target,
+          ),
         ),
       );
     if (table.name === 'cron.job') await redirectJobs(flow, target, databases);
@@ -104,23 +147,31 @@ async function redirectJobs(
 }
 
 /** pg_cron learns of a change from a trigger. */
-const WITH_TRIGGERS = 'SET LOCAL session_replication_role = origin';
+const triggersOf = ({ name }: ExtensionTable): string =>
+  name === 'cron.job' ? 'SET LOCAL session_replication_role = origin;' : '';
 
 /** Call this when the cluster has got the clients. Repeating it changes nothing. */
 export async function startSchedules(cluster: ImportServer, database: string): Promise<void> {
-  for (const table of await tablesOn(cluster, database))
-    if (table.isSchedule && (await hasOwnTable(cluster, database, waiting(table))))
-      await cluster.rows(
-        database,
-        `${WITH_TRIGGERS}; DELETE FROM ${table.name}; INSERT INTO ${table.name} TABLE ${OWN}.${waiting(table)};
-         ALTER TABLE ${OWN}.${waiting(table)} RENAME TO ${started(table)}`,
-      );
+  for (const table of await tablesOn(cluster, database)) {
+    if (!table.isSchedule || !(await hasOwnTable(cluster, database, waiting(table)))) continue;
+    const kept = `${OWN}.${waiting(table)}`;
+    const filling = writing(
+      table,
+      `DELETE FROM ${table.name}; INSERT INTO ${table.name} TABLE ${kept}`,
+      kept,
+    );
+    await cluster.rows(
+      database,
+      `${triggersOf(table)} ${filling}; ALTER TABLE ${kept} RENAME TO ${started(table)}`,
+    );
+  }
 }
 
 /** Call this when the source has the clients, and runs the jobs. */
 export async function stopSchedules(cluster: ImportServer, database: string): Promise<void> {
-  for (const { name, isSchedule } of await tablesOn(cluster, database))
-    if (isSchedule) await cluster.rows(database, `${WITH_TRIGGERS}; DELETE FROM ${name}`);
+  for (const table of await tablesOn(cluster, database))
+    if (table.isSchedule)
+      await cluster.rows(database, `${triggersOf(table)} ${writing(table, `DELETE FROM ${table.name}`)}`);
 }
 
 /** On the way back: the tables that have changed since the switch. The import's role cannot write them on the source. */
@@ -130,7 +181,7 @@ export async function changedExtensionRows(flow: Flow): Promise<readonly string[
   for (const table of await commonTables(flow)) {
     const isSame = (await hasOwnTable(cluster, database, started(table)))
       ? (await hashOn(cluster, database, table)) ===
-        (await hashOn(cluster, database, { ...table, name: `${OWN}.${started(table)}` }))
+        (await hashOn(cluster, database, { ...table, name: `${OWN}.${started(table)}`, isConfined: false }))
       : await isEqual(flow, table);
     if (!isSame)
       changed.push(`the rows of ${table.name} have changed since the switch, and the source keeps its own`);

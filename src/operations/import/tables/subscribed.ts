@@ -3,7 +3,7 @@ import { subscribedPublications, subscriptionOid, stopSubscription, dropSlot } f
 import { OBJECT_IN_USE } from './blockage.js';
 import { filledPublications, sourceTables, sharedTables, type SourceTable } from './publications.js';
 import { endWorkerLimit } from './worker-limit.js';
-import { subscriptionOwner } from '../schema/adopt-settings.js';
+import { subscriptionOwner } from '../schema/settings.js';
 import { createRecords } from '../records.js';
 import { until } from '../../../util/time/until.js';
 import { databaseIn } from '../databases.js';

@@ -1,7 +1,8 @@
 import { describeError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
-import { hasRows } from '../confinement/statements.js';
+import { CONFINED_ROWS, confinedQuery, hasRows } from '../confinement/statements.js';
+import { isSuperuser } from '../confinement/worker.js';
 import { computingRows, recordedSettings } from '../schema/settings.js';
 import { type Flow, literal, WORKER } from '../servers.js';
 
@@ -44,10 +45,12 @@ async function tryCopy({ database, from, to }: Flow, table: string): Promise<voi
   const prepare = `CREATE OR REPLACE FUNCTION pg_temp.trial(pg_catalog.text) RETURNS pg_catalog.void LANGUAGE plpgsql SECURITY DEFINER
     AS ${literal(`BEGIN EXECUTE ${literal(insert)} USING $1; END`)};
     ALTER FUNCTION pg_temp.trial(pg_catalog.text) OWNER TO ${(await to.value(database, WORKER_ROLE, table)) ?? WORKER}`;
+  const lines = `SELECT line FROM (SELECT ROW(${all})::text AS line FROM ONLY ${table}) t WHERE octet_length(line) <= ${MAX_ROW_BYTES}`;
   await from.rows(
     database,
-    `BEGIN; DECLARE trial CURSOR FOR SELECT line FROM (SELECT ROW(${all})::text AS line FROM ONLY ${table}) t
-     WHERE octet_length(line) <= ${MAX_ROW_BYTES}`,
+    (await isSuperuser(from, database))
+      ? `BEGIN; ${confinedQuery(from, table, lines, 'text')}; DECLARE trial CURSOR FOR SELECT ${CONFINED_ROWS}`
+      : `BEGIN; DECLARE trial CURSOR FOR ${lines}`,
   );
   for (const end = monotonic() + LIMIT; monotonic() < end;) {
     const rows = await from.list(database, `FETCH ${ROWS_AT_ONCE} FROM trial`);

@@ -137,7 +137,8 @@ describe('the answers that an application gets during an import', () => {
     await pair.ask(
       'cluster',
       `DROP TABLE pgcm_import.settings; DELETE FROM pgcm_import.differences WHERE line !~ '^\\[';
-       ALTER DATABASE shop RESET timezone; ALTER DATABASE shop RESET datestyle; SET timezone = UTC; REINDEX INDEX by_label`,
+       ALTER DATABASE shop RESET timezone; ALTER DATABASE shop RESET datestyle; SET timezone = UTC;
+       SET shop.region = east; REINDEX INDEX by_label`,
     );
     await moveTo('cluster');
   });

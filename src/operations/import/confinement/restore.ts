@@ -53,8 +53,9 @@ export async function restoreEntry(
   around: (statement: string) => string = (statement) => statement,
 ): Promise<void> {
   const run = (statement: string): Promise<unknown> => cluster.rows(database, restoring(around(statement)));
-  const asSuperuser = async (forDefiners: string): Promise<void> =>
-    void (await run(sql.includes('SECURITY DEFINER') ? `${sql}\n; ${forDefiners}` : sql));
+  const asSuperuser = async (forDefiners: string): Promise<void> => {
+    await run(sql.includes('SECURITY DEFINER') ? `${sql}\n; ${forDefiners}` : sql);
+  };
   if (privileged.includes(owner)) return asSuperuser(CLOSING);
   const isInert = runsNoCode(type, sql);
   const grants = executing(schemaGrants(`nspname = ${literal(schema)}`));

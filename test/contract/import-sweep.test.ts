@@ -22,7 +22,8 @@ becomeServerUser();
 
 const SITE = `
   ALTER DATABASE shop SET timezone = 'America/New_York'; ALTER DATABASE shop SET datestyle = 'SQL, DMY'; ALTER DATABASE shop SET search_path = common;
-  ALTER ROLE app CREATEROLE; CREATE ROLE reader; CREATE ROLE team ROLE app; CREATE EXTENSION amcheck;
+  CREATE PROCEDURE public.manage(statement text) LANGUAGE plpgsql SECURITY DEFINER AS 'BEGIN EXECUTE statement; END';
+  CREATE ROLE reader; CREATE ROLE team ROLE app; CREATE EXTENSION amcheck;
   CREATE FOREIGN DATA WRAPPER idle; GRANT USAGE ON FOREIGN DATA WRAPPER idle TO app`;
 
 const APPLICATION = `
@@ -57,10 +58,14 @@ interface Migration {
 
 const share = (lines: readonly string[]): readonly Migration[] => seededShare(lines.map(parse), 4);
 
+/** With CREATEROLE, the application would be privileged before PostgreSQL 16, and the import would refuse its functions. */
+const withManagedRoles = (sql: string): string =>
+  sql.replace(/(CREATE|ALTER|DROP) ROLE [^;]*/g, (statement) => `CALL public.manage($$${statement}$$)`);
+
 function parse(line: string, index: number): Migration {
   const schema = `case${100 + index}`;
   const write = `CALL write('${schema}')`;
-  const parts = line.replaceAll('@', schema).replaceAll('WORK', write).split(' => ');
+  const parts = line.replaceAll('@', schema).replaceAll('WORK', write).split(' => ').map(withManagedRoles);
   const [before = '', change = '', byHand] = parts.length === 1 ? ['', ...parts] : parts;
   const fixtures = Object.entries(FIXTURES).flatMap(([name, sql]) =>
     new RegExp(`\\b${name}\\b`).test(line) ? sql : [],
@@ -147,6 +152,7 @@ async function contentsOf(pair: ImportPair, side: 'source' | 'cluster'): Promise
     maxBuffer: 2 ** 28,
   })
     .replace(/^(--|\\|CREATE TRIGGER pgcm_import |ALTER TABLE .* ENABLE ALWAYS TRIGGER pgcm_import;).*/gm, '')
+    .replace(/^((CREATE|ALTER) EVENT TRIGGER pgcm_import [^;]*|GRANT .* TO pgcm_import_worker);/gm, '')
     // A restore moves the casts in such a list.
     .replace(/ANY \(+ARRAY.*/g, (list) => list.replace(/::text|[()[\]]/g, ''))
     .split(/;$/m);

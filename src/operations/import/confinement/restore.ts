@@ -28,8 +28,11 @@ const INERT =
 /** Parsing it can run the check of a domain. A dump qualifies each type that is not built in. */
 const CONSTANT_OF_OWN_TYPE = /'\)*::("|\w+\.)/;
 
-const runsNoCode = (type: string, sql: string): boolean =>
-  INERT.test(type) || (/^(FUNCTION|PROCEDURE)$/.test(type) && !CONSTANT_OF_OWN_TYPE.test(sql));
+function runsNoCode(type: string, sql: string): boolean {
+  const isOnlyParsed =
+    type === 'FOREIGN TABLE' ? !sql.includes('GENERATED ALWAYS') : /^(FUNCTION|PROCEDURE)$/.test(type);
+  return INERT.test(type) || (isOnlyParsed && !CONSTANT_OF_OWN_TYPE.test(sql));
+}
 
 const NEW_DEFINERS = 'pg_proc WHERE xmin = pg_current_xact_id()::xid AND prosecdef';
 
@@ -38,7 +41,9 @@ const CLOSING = executing(
   `SELECT format('REVOKE ALL ON ROUTINE %s FROM PUBLIC', oid::regprocedure) FROM ${NEW_DEFINERS} AND prorettype <> 'trigger'::regtype`,
 );
 const HANDING_OVER = executing(
-  `SELECT format('ALTER ROUTINE %s OWNER TO ${WORKER}', oid::regprocedure) FROM ${NEW_DEFINERS}`,
+  `SELECT format('ALTER ROUTINE %s OWNER TO ${WORKER}', oid::regprocedure) FROM ${NEW_DEFINERS}
+   UNION ALL SELECT format('ALTER FOREIGN TABLE %s OWNER TO ${WORKER}', ftrelid::regclass) FROM pg_foreign_table
+   WHERE xmin = pg_current_xact_id()::xid`,
 );
 
 /**
@@ -53,10 +58,10 @@ export async function restoreEntry(
   around: (statement: string) => string = (statement) => statement,
 ): Promise<void> {
   const run = (statement: string): Promise<unknown> => cluster.rows(database, restoring(around(statement)));
-  const asSuperuser = async (forDefiners: string): Promise<void> => {
-    await run(sql.includes('SECURITY DEFINER') ? `${sql}\n; ${forDefiners}` : sql);
+  const asSuperuser = async (afterwards: string): Promise<void> => {
+    await run(`${sql}\n; ${afterwards}`);
   };
-  if (privileged.includes(owner)) return asSuperuser(CLOSING);
+  if (privileged.includes(owner)) return asSuperuser(sql.includes('SECURITY DEFINER') ? CLOSING : '');
   const isInert = runsNoCode(type, sql);
   const grants = executing(schemaGrants(`nspname = ${literal(schema)}`));
   const error = await rejectionOf(

@@ -176,7 +176,12 @@ async function assertEqual(pair: ImportPair, hasSwitched: boolean): Promise<void
 
 /** One refusal would hide that the switch has missed another migration. So this asks its comparison for all names. */
 async function noticed(flow: Flow): Promise<string> {
-  const task = { options: { binDir: BINARIES }, signal: new AbortController().signal } as ImportTask;
+  const { host, port, user } = flow.from.login;
+  const task = {
+    options: { binDir: BINARIES, dataDirectory: host },
+    access: { source: { host, port, user, tls: 'disable', authority: '' } },
+    signal: new AbortController().signal,
+  } as ImportTask;
   const expected = await flow.to.list('shop', 'TABLE pgcm_import.differences');
   return dumpDifferences(...(await onBoth(flow, (server) => dumpSchema(task, server, 'shop'))))
     .flatMap(({ id, name }) => (expected.includes(id) ? [] : name))

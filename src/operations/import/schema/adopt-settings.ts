@@ -14,6 +14,7 @@ import {
   type ComputingSettings,
   sourceSettings,
   storedSettings,
+  subscriptionOwner,
   valuesFor,
   withoutParsing,
   writerSettings,
@@ -119,8 +120,9 @@ const forWorkers = (values: ComputingSettings): ComputingSettings => ({
 });
 
 /** Only a superuser may store a setting that PostgreSQL does not know. That must not cost the way back. */
-async function setForOwnRole({ database, to }: Receiver, name: string, value: string | null): Promise<void> {
-  const role = `ROLE CURRENT_USER IN DATABASE ${ident(to.nameOf(database))}`;
+async function setForOwnRole(receiver: Receiver, name: string, value: string | null): Promise<void> {
+  const { database, to } = receiver;
+  const role = `ROLE ${ident(await subscriptionOwner(receiver))} IN DATABASE ${ident(to.nameOf(database))}`;
   await rejectionOf(
     to.rows(database, `ALTER ${role} SET ${ident(name)} = ${value === null ? 'DEFAULT' : literal(value)}`),
   );
@@ -135,10 +137,11 @@ async function setReceiver(
   const { database, to } = receiver;
   await resetReceiver(receiver);
   const stored = await storedSettings(to, database);
-  const present = { ...usual, ...valuesFor(stored, to.login.user) };
+  const owner = await subscriptionOwner(receiver);
+  const present = { ...usual, ...valuesFor(stored, owner) };
   const own = valuesFor(
     stored.filter(({ role, isLocal }) => isLocal && role !== null),
-    to.login.user,
+    owner,
   );
   const changes = Object.entries(forWorkers(wanted)).filter(([name, value]) => value !== present[name]);
   if (changes.length === 0) return;

@@ -73,6 +73,7 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   ...{
     'passwords-file': '/root/passwords',
     'one-way': 'true',
+    'accept-functions': 'true',
     'accept-new-types': 'true',
     'accept-differences': 'true',
     'accept-loss': 'true',

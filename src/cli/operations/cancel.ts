@@ -75,6 +75,7 @@ async function cancelImport(context: Context, { etcd }: Opened): Promise<number>
     isOneWay: false,
     acceptsNewTypes: false,
     acceptsDifferences: false,
+    acceptsFunctions: false,
     wantsScript: false,
     maxPause: 0,
     switchoverOptions: {},

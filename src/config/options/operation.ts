@@ -228,6 +228,13 @@ export const operationOptions = {
     explain:
       'Switches although the two sides differ in rights or objects that the command has named. It counts only as a flag.',
   }),
+  'accept-functions': option({
+    kind: boolean(),
+    default: false,
+    commands: ['import'],
+    explain:
+      "Goes on although functions of the source's ordinary roles can run as a superuser. It counts only as a flag.",
+  }),
   'accept-new-types': option({
     kind: boolean(),
     default: false,

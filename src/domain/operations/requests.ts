@@ -74,6 +74,7 @@ export interface KindRequests {
     readonly isOneWay: boolean;
     readonly acceptsNewTypes: boolean;
     readonly acceptsDifferences: boolean;
+    readonly acceptsFunctions: boolean;
     /** Whether a check stores its remedies as a script. */
     readonly wantsScript: boolean;
     readonly maxPause: Milliseconds;

@@ -155,7 +155,7 @@ async function pipeRows(
   if (result.status !== 0)
     throw new PgcmError(
       'unavailable',
-      `${what}: ${reasonIn(result)}. If nobody needs them, drop that table in the cluster`,
+      `${what}: ${marked(reasonIn(result))}. If nobody needs them, drop that table in the cluster`,
     );
 }
 

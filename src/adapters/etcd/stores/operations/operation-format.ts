@@ -99,6 +99,7 @@ const formats: { readonly [K in OperationKind]: Format<CommonFlags & KindRequest
     isOneWay: booleanFlag('one-way'),
     acceptsNewTypes: booleanFlag('accept-new-types'),
     acceptsDifferences: booleanFlag('accept-differences'),
+    acceptsFunctions: booleanFlag('accept-functions'),
     wantsScript: booleanFlag('sql'),
     script: 'field',
     maxPause: durationFlag('max-pause'),

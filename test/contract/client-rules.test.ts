@@ -63,7 +63,11 @@ for (const version of ['old', 'new'] as const) {
   describe(`the ${version} PgBouncer of a server that was taken over`, () => {
     const folder = serverFolder('rules');
     const path = (name: string): string => join(folder.path, name);
-    const config = { 'pgbouncer-hba-file': path('rules'), 'pgbouncer-config-template-file': path('ini') };
+    const config = {
+      'pgbouncer-hba-file': path('rules'),
+      'pgbouncer-config-template-file': path('ini'),
+      listen: [],
+    };
     let postgres: PostgresServer;
     let admin: Client;
     let running: ServerProcess;

@@ -2,6 +2,7 @@ import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { z } from 'zod';
 import { PgcmError } from '../../domain/errors.js';
+import { baseOf, contains, overlapOf, wholeAddress, type Network } from '../../util/net/networks.js';
 import { linesOf } from './endpoints/derive.js';
 
 /**
@@ -12,6 +13,8 @@ import { linesOf } from './endpoints/derive.js';
 /** The result of pgcm.client_rules(): the rules of pg_hba.conf for TCP, in their order, with groups and patterns resolved. */
 const siteRules = z.array(
   z.object({
+    /** The line in pg_hba.conf. Missing in the function of 0.6.0, as is `caller`. */
+    line: z.number().nullish(),
     /** Null for a line with an error. */
     type: z.string().nullable(),
     address: z.string().nullable(),
@@ -20,6 +23,8 @@ const siteRules = z.array(
     /** Null for all databases. */
     databases: z.array(z.string()).nullable(),
     roles: z.array(z.string()),
+    /** The address at which PostgreSQL sees the host that asks. Null on its socket. */
+    caller: z.string().nullish(),
   }),
 );
 
@@ -36,32 +41,31 @@ export function parseSiteRules(json: string): readonly SiteRule[] {
   );
 }
 
-export interface Network {
-  readonly address: string;
-  readonly netmask: string;
-}
-
 export interface HbaSurroundings {
   /** The databases of PgBouncer that have another name in PostgreSQL. */
   readonly aliases: ReadonlyMap<string, string>;
   /** The addresses of this host, for `samehost` and `samenet`. */
   readonly interfaces: readonly Network[];
+  /** The networks of this host's containers, if they count as local clients. */
+  readonly containers?: readonly Network[];
 }
 
 export const ownInterfaces = (): readonly Network[] =>
   Object.values(networkInterfaces()).flatMap((all) => all ?? []);
 
-/**
- * For a local client, PostgreSQL sees the same address as without PgBouncer, so its own check is enough. With md5,
- * PgBouncer still uses SCRAM for each role that has a SCRAM password.
- */
-const LOCAL_RULES = ['local', 'host 127.0.0.1/32', 'host ::1/128'].flatMap((origin) => {
-  const [type, address = ''] = origin.split(' ');
-  return [`${type} pgbouncer all ${address} scram-sha-256`, `${type} all all ${address} md5`];
-});
+/** One line of auth_hba_file. Null stands for `all`, and for the network of a Unix socket. */
+interface HbaLine {
+  readonly type: string;
+  readonly databases: readonly string[] | null;
+  readonly roles: readonly string[] | null;
+  readonly network: Network | null;
+  readonly method: string;
+}
 
 const HEADER =
-  "# Written by pgcm proxy, from the primary's pg_hba.conf. To change a rule, edit that file on each database host.";
+  "# Written by pgcm proxy, from the primary's pg_hba.conf. To change a rule, use pgcm config, or edit that file on each member.";
+
+const LOOPBACK: readonly Network[] = [wholeAddress('127.0.0.1'), wholeAddress('::1')];
 
 /** PgBouncer has no GSSAPI encryption, so `hostgssenc` never matches. */
 const TYPES: Readonly<Record<string, string>> = {
@@ -71,7 +75,7 @@ const TYPES: Readonly<Record<string, string>> = {
   hostnogssenc: 'host',
 };
 
-/** The methods that the password of the role satisfies. */
+/** The methods that a password satisfies. With md5, PgBouncer still uses SCRAM for a role that has a SCRAM password. */
 const METHODS: Readonly<Record<string, string>> = {
   'scram-sha-256': 'scram-sha-256',
   md5: 'md5',
@@ -79,7 +83,8 @@ const METHODS: Readonly<Record<string, string>> = {
   trust: 'md5',
 };
 
-export const acceptsPassword = ({ method }: SiteRule): boolean => Object.hasOwn(METHODS, method ?? '');
+export const acceptsPassword = ({ method }: Pick<SiteRule, 'method'>): boolean =>
+  Object.hasOwn(METHODS, method ?? '');
 
 const EVERYWHERE: readonly Network[] = [
   { address: '0.0.0.0', netmask: '0.0.0.0' },
@@ -88,20 +93,99 @@ const EVERYWHERE: readonly Network[] = [
 
 /** Without rules, the file admits only local clients. */
 export function bouncerRules(rules: readonly SiteRule[], around: HbaSurroundings): string {
-  return [HEADER, ...LOCAL_RULES, ...rules.flatMap((rule) => translate(rule, around)), ''].join('\n');
+  return [HEADER, ...hbaLines(rules, around).map(format), ''].join('\n');
 }
 
-function translate(rule: SiteRule, { aliases, interfaces }: HbaSurroundings): readonly string[] {
+export interface BouncerClient {
+  readonly role: string;
+  readonly database: string;
+  /** Null on a Unix socket. */
+  readonly address: string | null;
+  readonly usesTls: boolean;
+}
+
+/** Tells whether PgBouncer would ask a client for its password, with the file that `bouncerRules` makes. */
+export function admissionBy(
+  rules: readonly SiteRule[],
+  around: HbaSurroundings,
+): (client: BouncerClient) => boolean {
+  const lines = hbaLines(rules, around);
+  return ({ role, database, address, usesTls }) => {
+    const first = lines.find(
+      ({ type, databases, roles, network }) =>
+        (network === null ? address === null : address !== null && contains(network, address)) &&
+        type !== (usesTls ? 'hostnossl' : 'hostssl') &&
+        databases?.includes(database) !== false &&
+        roles?.includes(role) !== false,
+    );
+    return first !== undefined && first.method !== 'reject';
+  };
+}
+
+function hbaLines(rules: readonly SiteRule[], around: HbaSurroundings): readonly HbaLine[] {
+  const { containers = [] } = around;
+  const remote = rules.flatMap((rule) => translate(rule, around));
+  const ofHost = linesOfHost(rules, around);
+  // A rule for a container's own network comes before the rules for its host.
+  const ofContainers = remote.flatMap((line) =>
+    containers.flatMap((container) => {
+      const isEverywhere = EVERYWHERE.some(({ netmask }) => netmask === line.network?.netmask);
+      const network = line.network === null || isEverywhere ? undefined : overlapOf(line.network, container);
+      return network === undefined ? [] : [{ ...line, network }];
+    }),
+  );
+  const local = [null, ...LOOPBACK, ...containers].flatMap((network) =>
+    ofHost.map((line) => ({ ...line, type: network === null ? 'local' : 'host', network })),
+  );
+  return [...ofContainers, ...local, ...remote];
+}
+
+type Decision = Pick<HbaLine, 'databases' | 'roles' | 'method'>;
+
+/**
+ * A local client counts as its host, which PostgreSQL checks itself, but only when PgBouncer opens a connection. So
+ * PgBouncer repeats the refusals that certainly apply to the host: an open pool would otherwise serve a rejected role.
+ */
+function linesOfHost(rules: readonly SiteRule[], { aliases }: HbaSurroundings): readonly Decision[] {
+  const decisions = rules.flatMap((rule): readonly Decision[] => {
+    const { type, address, netmask, caller, databases } = rule;
+    if (typeof caller !== 'string' || (type !== 'host' && type !== 'hostssl' && type !== 'hostnogssenc'))
+      return [];
+    // Undefined for a host name, samehost and samenet, which only PostgreSQL can resolve.
+    const isMatch =
+      address === 'all' ||
+      (address === null || netmask === null ? undefined : contains({ address, netmask }, caller));
+    const isRefusal = rule.method === 'reject';
+    if (isMatch === false || (isRefusal && isMatch === undefined)) return [];
+    const names = databases && namesInBouncer(databases, aliases).filter(isWritable);
+    const roles = rule.roles.filter(isWritable);
+    if (names?.length === 0 || roles.length === 0) return [];
+    return [{ databases: names, roles, method: isRefusal ? 'reject' : 'md5' }];
+  });
+  return [
+    { databases: ['pgbouncer'], roles: null, method: 'scram-sha-256' },
+    ...decisions.slice(0, decisions.findLastIndex(({ method }) => method === 'reject') + 1),
+    { databases: null, roles: null, method: 'md5' },
+  ];
+}
+
+function translate(rule: SiteRule, { aliases, interfaces }: HbaSurroundings): readonly HbaLine[] {
   const type = TYPES[rule.type ?? ''];
   const method = METHODS[rule.method ?? ''] ?? 'reject';
   const names = rule.databases && namesInBouncer(rule.databases, aliases);
   const isRefusal = method === 'reject';
   // Where PgBouncer cannot express a rule, a refusal becomes wider, and a permission is left out.
   const isAll = names === null || (isRefusal && !names.every(isWritable));
-  const [databases, roles] = [isAll ? 'all' : listOf(names), listOf(rule.roles)];
-  if (type === undefined || databases === '' || roles === '') return [];
+  const [databases, roles] = [isAll ? null : names.filter(isWritable), rule.roles.filter(isWritable)];
+  if (type === undefined || databases?.length === 0 || roles.length === 0) return [];
   const networks = networksOf(rule, interfaces) ?? (isRefusal ? EVERYWHERE : []);
-  return networks.map((one) => `${type} ${databases} ${roles} ${baseOf(one)} ${one.netmask} ${method}`);
+  return networks.map((network) => ({ type, databases, roles, network, method }));
+}
+
+/** PostgreSQL ignores the bits of an address outside of its mask. In PgBouncer, such a rule would never match. */
+function format({ type, databases, roles, network, method }: HbaLine): string {
+  const origin = network === null ? [] : [baseOf(network), network.netmask];
+  return [type, listOf(databases), listOf(roles), ...origin, method].join(' ');
 }
 
 function namesInBouncer(
@@ -114,11 +198,8 @@ function namesInBouncer(
 
 const isWritable = (name: string): boolean => /^\P{Cc}+$/u.test(name);
 
-function listOf(names: readonly string[]): string {
-  return names
-    .filter(isWritable)
-    .map((name) => `"${name.replaceAll('"', '""')}"`)
-    .join(',');
+function listOf(names: readonly string[] | null): string {
+  return names?.map((name) => `"${name.replaceAll('"', '""')}"`).join(',') ?? 'all';
 }
 
 /** The networks that a rule covers. Undefined if it names a host, which PgBouncer cannot check. */
@@ -128,36 +209,10 @@ export function networksOf(
 ): readonly Network[] | undefined {
   if (address === 'all') return EVERYWHERE;
   if (address === 'samenet') return interfaces;
-  if (address === 'samehost') {
-    const whole = { 4: '255.255.255.255', 6: Array(8).fill('ffff').join(':') };
-    return interfaces.map((one) => ({
-      address: one.address,
-      netmask: whole[isIP(one.address) === 4 ? 4 : 6],
-    }));
-  }
+  if (address === 'samehost') return interfaces.map((one) => wholeAddress(one.address));
   return isIP(address ?? '') !== 0 && isIP(netmask ?? '') !== 0
     ? [{ address: address ?? '', netmask: netmask ?? '' }]
     : undefined;
-}
-
-export function contains(network: Network, address: string): boolean {
-  return isIP(address) === isIP(network.address) && baseOf({ ...network, address }) === baseOf(network);
-}
-
-/** PostgreSQL ignores the bits of an address outside of its mask. In PgBouncer, such a rule would never match. */
-function baseOf({ address, netmask }: Network): string {
-  const mask = partsOf(netmask);
-  const parts = partsOf(address).map((part, at) => part & (mask[at] ?? 0));
-  return parts.length === 4 ? parts.join('.') : parts.map((part) => part.toString(16)).join(':');
-}
-
-function partsOf(address: string): readonly number[] {
-  if (isIP(address) === 4) return address.split('.').map(Number);
-  // URL rewrites an embedded IPv4 address in hexadecimal.
-  const text = new URL(`http://[${address.replace(/%.*/, '')}]`).hostname.slice(1, -1);
-  const [head = [], tail = []] = text.split('::').map((side) => (side === '' ? [] : side.split(':')));
-  const gap = Array<string>(8 - head.length - tail.length).fill('0');
-  return [...head, ...gap, ...tail].map((part) => Number.parseInt(part, 16));
 }
 
 /** The lines of the section [databases] that rename a database, such as `app_ro = host=… dbname=app`. */

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { PgcmError } from '../../domain/errors.js';
 import type { SpecVersion } from '../../domain/operations/operation.js';
 import { describeChanges, hasRemovals } from '../../domain/operations/spec-changes.js';
@@ -21,6 +22,14 @@ import {
   TO_DO_WITHOUT,
 } from '../../domain/operations/query-statistics.js';
 import { withRestartFor } from '../../domain/operations/requests.js';
+import { formatDuration } from '../../domain/spans.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { proxyRounds } from '../../util/tasks/rounds.js';
+import { sleep } from '../../util/time/deadline.js';
+import { unservedRules } from './unserved-rules.js';
+
+/** One round of each proxy, and the reload of its PgBouncers. */
+const COPY_TIME: Milliseconds = proxyRounds.roles + 1_000;
 
 interface Given extends Opened {
   readonly context: CommandContext<'config'>;
@@ -58,16 +67,20 @@ export const run: Command<'config'> = async (context) => {
 };
 
 /** @param names the settings that the command has named. With --restart, they count even if they are stored already. */
-function store(
+async function store(
   given: Given,
   spec: Spec,
   what: string,
   names: readonly string[] = [],
   asks = false,
 ): Promise<number> {
-  const { config, flags: typed } = given.context;
+  const { config, flags: typed, stdout, stderr, signal } = given.context;
+  const hasNewRules = !isDeepStrictEqual(spec.hba, given.spec.hba);
+  if (hasNewRules)
+    for (const warning of unservedRules(spec.hba, given.known.members))
+      stderr.write(`Warning: ${warning}.\n`);
   const summary = `config ${what}${config.member === '' ? '' : ` --member ${config.member}`}`;
-  return propose(given.context, given, {
+  const status = await propose(given.context, given, {
     spec,
     summary,
     asks,
@@ -75,6 +88,14 @@ function store(
     switchoverOptions: unforcedOptionsOf(config, typed),
     restartsFor: config.restart ? withRestartFor([], names) : 'none',
   });
+  if (hasNewRules && status === 0 && !config['dry-run']) {
+    // Otherwise a client that the new rules reject could still log in after this command has succeeded.
+    (config.json ? stderr : stdout).write(
+      `Waiting ${formatDuration(COPY_TIME)}, in which each PgBouncer copies the rules.\n`,
+    );
+    await sleep(COPY_TIME, signal);
+  }
+  return status;
 }
 
 /** In a configuration file, this option would confirm every future change. */

@@ -1,20 +1,20 @@
 import { hostname } from 'node:os';
 import { loadConfig } from '../../config/load.js';
-import { options, type Config } from '../../config/options.js';
+import { options } from '../../config/options.js';
 import { PgcmError } from '../../domain/errors.js';
 import { silentLog } from '../../domain/log.js';
-import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { EtcdCertificateStore } from '../../adapters/etcd/stores/hosts/certificate-store.js';
 import { settingsOf } from '../../adapters/pgbouncer/endpoints/derive.js';
 import { listenAddrOf, singleAddresses } from '../../adapters/pgbouncer/listen-addr.js';
-import { withConnection } from '../../adapters/postgres/client/connection.js';
 import { thisMachine } from '../../daemons/identity/machine.js';
-import { openEtcd, postgresTls, routeStore } from '../../daemons/parts.js';
+import { openEtcd } from '../../daemons/parts.js';
+import { rulesOfPrimary } from '../../daemons/proxy/rules.js';
 import { signLocalCertificate } from '../../setup/certificates/identity.js';
 import { renewNow } from '../../setup/certificates/renew-now.js';
 import type { InitOptions } from '../../setup/init/init-options.js';
 import { places, ports } from '../../setup/places.js';
 import { installDropIn } from '../../setup/programs/bouncer.js';
+import { admissionIn } from '../../setup/programs/bouncer-rules.js';
 import { configuredEndpoints, pooledEndpoint, type LocalEndpoint } from '../../setup/programs/endpoints.js';
 import { applyListen, boundAddresses, requireBindable } from '../../setup/programs/listen.js';
 import { System, worldReadable } from '../../setup/system.js';
@@ -96,20 +96,18 @@ async function change(
     ...new Set([...asked, ...(isApp || config.vip === '' ? [] : [config['member-address'], config.vip])]),
   ];
   await requireBindable(system, listen);
-  let [needsRules, isNewCertificate] = [false, false];
+  let needsRules: boolean | undefined;
+  let isNewCertificate = false;
   if (isApp && listenAddrOf(listen) !== 'localhost') {
     const etcd = await openEtcd(config, silentLog);
-    const [names = [], hasRules] = await Promise.all([
+    const [names = [], rules] = await Promise.all([
       new EtcdCertificateStore(etcd).names(signal),
-      checksClientAddresses(etcd, config, signal),
+      rulesOfPrimary(etcd, config, signal),
     ]).finally(() => etcd.close());
-    const { auth_type: type = '', auth_hba_file: file } = settingsOf(
-      (await system.read(places.bouncerTemplate)) ?? '',
-    );
-    // Any other method is the site's own, and may be stricter.
-    needsRules = hasRules && (['scram-sha-256', 'md5'].includes(type) || file === places.bouncerRules);
-    if (needsRules)
-      say("A client that is not on localhost needs a rule for its own address in the primary's pg_hba.conf.");
+    const template = (await system.read(places.bouncerTemplate)) ?? '';
+    // A host that is open already may have clients that the rules refuse. `pgcm update-setup` shows those first.
+    if (admissionIn(template) !== 'own' && settingsOf(template)['listen_addr'] === 'localhost')
+      needsRules = rules !== undefined;
     isNewCertificate = await signLocalCertificate(system, signal, [...singleAddresses(listen), ...names]);
   }
   if (isNewCertificate) {
@@ -125,25 +123,4 @@ async function change(
   );
   await renewNow(system);
   return hasChanged || isNewCertificate;
-}
-
-/** A cluster that was taken over does. PostgreSQL sees only this host's address, so PgBouncer must check the client's. */
-async function checksClientAddresses(etcd: Etcd, config: Config, signal: AbortSignal): Promise<boolean> {
-  const reading = await routeStore(etcd, config, silentLog).read(signal);
-  if (reading.kind !== 'route')
-    throw new PgcmError(
-      'unavailable',
-      `${hostname()} finds no primary to ask for its rules for clients. Run: pgcm status`,
-    );
-  const login = {
-    socketDir: reading.route.address,
-    port: config['probe-port'],
-    user: config['probe-user'],
-    password: config['probe-password'],
-    database: config['probe-database'],
-    tls: await postgresTls(config),
-    timeout: 15_000,
-  };
-  const query = "SELECT 1 WHERE to_regprocedure('pgcm.client_rules()') IS NOT NULL";
-  return (await withConnection(login, login.timeout, signal, (primary) => primary.query(query))).length > 0;
 }

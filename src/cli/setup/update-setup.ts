@@ -1,37 +1,56 @@
 import { hostname } from 'node:os';
 import { hasCode } from '../../domain/errors.js';
+import { silentLog } from '../../domain/log.js';
+import { openEtcd } from '../../daemons/parts.js';
+import { rulesOfPrimary } from '../../daemons/proxy/rules.js';
 import { readSecrets } from '../../setup/certificates/cluster-secrets.js';
 import { md5Warning } from '../../setup/init/md5-roles.js';
 import { places } from '../../setup/places.js';
 import { runSteps } from '../../setup/steps.js';
 import { System } from '../../setup/system.js';
+import { planClosing, type Closing } from '../../setup/update/access.js';
 import { planUpdate, type FileUpdate } from '../../setup/update/plan.js';
 import { updateSteps } from '../../setup/update/steps.js';
+import { requireYes } from '../confirm.js';
 import type { Command } from '../context.js';
+import { columns } from '../text/format.js';
 import { howToConnect, requireRoot, showPlan } from './setup.js';
 
-export const run: Command<'update-setup'> = async ({ config, signal, stdout }) => {
+export const run: Command<'update-setup'> = async (context) => {
+  const { config, flags, signal, stdout } = context;
   requireRoot('update-setup');
   const system = new System(signal);
   if (await system.exists(places.witness)) {
     stdout.write(`${hostname()} is a witness, and is up to date.\n`);
     return 0;
   }
-  const plan = await planUpdate(system, signal);
+  const files = await planUpdate(system, signal);
+  const askPrimary = async (): ReturnType<typeof rulesOfPrimary> => {
+    const etcd = await openEtcd(files.options, silentLog);
+    return rulesOfPrimary(etcd, files.options, signal).finally(() => etcd.close());
+  };
+  const closing = await planClosing({ plan: files, system, askPrimary, signal });
+  const { plan, obstacle } = closing;
   const notes: string[] = [];
-  const steps = await updateSteps({ plan, system, note: (text) => notes.push(`${text}\n`), signal });
-  stdout.write([plan.template, plan.config].map(describe).join(''));
+  const steps = await updateSteps({ plan, closing, system, note: (text) => notes.push(`${text}\n`), signal });
+  const losses = describeLosses(closing);
+  stdout.write([plan.template, plan.config].map(describe).join('') + losses);
+  const stillOpen =
+    obstacle && `${hostname()} is not closed yet: ${obstacle}. Then run this command here again.\n`;
   if (config['dry-run']) {
     showPlan(steps, stdout);
+    stdout.write(stillOpen ?? '');
     return 0;
   }
+  // In a configuration file, this option would confirm every future loss.
+  if (losses !== '' && !(config.yes && flags?.has('yes') === true)) await requireYes(context);
   try {
     await runSteps(steps, stdout);
   } finally {
     // After a failure, the administrator needs the paths of the copies most.
     if (notes.length > 0) stdout.write(`\n${notes.join('')}`);
   }
-  stdout.write(`\n${hostname()} is up to date.\n\n${await howToConnect(system, signal)}`);
+  stdout.write(`\n${stillOpen ?? `${hostname()} is up to date.\n`}\n${await howToConnect(system, signal)}`);
   if (plan.host === 'app') return 0;
   const server = (await readSecrets(system))?.place ?? plan.options['postgres-port'];
   const warning = await md5Warning(system, server).catch((error: unknown) => {
@@ -45,4 +64,28 @@ export const run: Command<'update-setup'> = async ({ config, signal, stdout }) =
 function describe({ file, changed, kept }: FileUpdate): string {
   const lines = [...changed.map((one) => `  change  ${one}\n`), ...kept.map((one) => `  keep    ${one}\n`)];
   return `${file.path}\n${lines.join('') || '  nothing to change\n'}\n`;
+}
+
+/** Returns '' if no client is known, or likely, to lose its access. */
+function describeLosses({ refused, affectsOthers }: Closing): string {
+  const rows = refused.map(({ port, role, database, address, usesTls }) => [
+    String(port),
+    role,
+    database || '(replication)',
+    address ?? 'socket',
+    usesTls ? 'yes' : 'no',
+  ]);
+  const distinct = [...new Map(rows.map((row) => [JSON.stringify(row), row])).values()];
+  const table = columns(['PORT', 'ROLE', 'DATABASE', 'ADDRESS', 'TLS'], distinct);
+  const here = `These clients of ${hostname()} stay connected, but their next login would be refused:
+
+${table.map((line) => `  ${line}\n`).join('')}
+Give them TLS (sslmode=require), or admit them first: pgcm config set hba='host DATABASE ROLE ADDRESS/32 scram-sha-256'
+
+`;
+  const others = `The endpoints of the other hosts copy this primary's rules, so they will refuse remote clients without TLS too.
+To see those clients, run SHOW CLIENTS on each PgBouncer's console.
+
+`;
+  return (refused.length > 0 ? here : '') + (affectsOthers ? others : '');
 }

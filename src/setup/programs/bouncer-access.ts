@@ -32,7 +32,8 @@ export async function readBouncerAccess(
   return Object.keys(found).length === 0 ? undefined : found;
 }
 
-async function withIncludes(path: string, signal: AbortSignal, depth = 0): Promise<string> {
+/** The text of one of PgBouncer's files, with that of the files which it includes. */
+export async function withIncludes(path: string, signal: AbortSignal, depth = 0): Promise<string> {
   // In a setup by hand, PgBouncer's files may be closed to this user. PostgreSQL's rules must be saved all the same.
   const isReadable = await access(path, constants.R_OK).then(() => true, () => false); // oxfmt-ignore
   if (depth > DEEPEST_INCLUDE || !isReadable) return '';

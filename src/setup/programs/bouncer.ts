@@ -12,7 +12,10 @@ import { removeFile } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { packageFile } from '../../util/files/package-root.js';
 import { withBouncerAccess } from './bouncer-access.js';
-import { newPassword, readSecrets } from '../certificates/cluster-secrets.js';
+import { admissionIn } from './bouncer-rules.js';
+import { newPassword, readSecrets, type Place } from '../certificates/cluster-secrets.js';
+import { withText } from '../../config/toml-text.js';
+import { editConfig } from './config-edit.js';
 import { bouncerTemplate, withServerPort } from './configuration.js';
 import { configuredEndpoints, pooledEndpoint, type LocalEndpoint } from './endpoints.js';
 import { reading, withEtcd } from './etcd.js';
@@ -21,8 +24,10 @@ import type { InitOptions } from '../init/init-options.js';
 import { firstHostName } from '../host-name.js';
 import { places, ports } from '../places.js';
 import { readAs } from './postgres-files.js';
+import { sql } from './postgres.js';
+import { serverEffort } from './postmaster.js';
 import { insist } from '../steps.js';
-import { withClientRules } from '../takeover/client-rules.js';
+import { HAS_RULES_FUNCTION, withClientRules } from '../takeover/client-rules.js';
 import { keepCopy } from '../takeover/copies.js';
 import { groupReadable, UNIT_RESTART, worldReadable, type System } from '../system.js';
 import { installRestartPolicy } from '../debian/restart-policy.js';
@@ -79,6 +84,7 @@ export async function startBouncer(
   await writeTemplate(
     system,
     listen && host === 'database' ? withListenAddr(usual, listen.addresses) : usual,
+    signal,
   );
   await installDropIn(system);
   if (await pooledAnswers(system, signal)) await system.enable('pgcm-proxy');
@@ -87,19 +93,43 @@ export async function startBouncer(
   await listen?.apply();
 }
 
-/** PgBouncer must check the rules of a server that was taken over, even with a template from an earlier cluster. */
-async function writeTemplate(system: System, usual: string): Promise<void> {
+/** PgBouncer checks the cluster's rules, even with a template from an earlier cluster. */
+async function writeTemplate(system: System, usual: string, signal: AbortSignal): Promise<void> {
   const path = places.bouncerTemplate;
-  const { takeover, bouncer } = (await readSecrets(system)) ?? {};
+  const secrets = await readSecrets(system);
+  const bouncer = secrets?.bouncer;
   const fresh = bouncer === undefined ? usual : withBouncerAccess(usual, bouncer);
   if (bouncer?.rules !== undefined) {
     await system.create(places.siteBouncerRules, bouncer.rules, file);
     return system.create(path, fresh, file);
   }
-  if (takeover === undefined && bouncer?.authType !== 'hba') return system.create(path, fresh, file);
+  const admission = admissionIn((await system.read(path)) ?? fresh);
+  const checksRules =
+    admission === 'rules' ||
+    secrets?.takeover !== undefined ||
+    bouncer?.authType === 'hba' ||
+    // A host that serves clients already is closed by `pgcm update-setup`, which first shows who would be refused.
+    (admission === 'password' &&
+      !(await system.isActive('pgcm-proxy')) &&
+      (secrets === undefined || (await offersRules(system, secrets.place, signal))));
+  if (!checksRules) return system.create(path, fresh, file);
   await system.create(places.bouncerRules, bouncerRules([], { aliases: new Map(), interfaces: [] }), file);
+  await editConfig(system, (config) => withText(config, 'pgbouncer-hba-file', places.bouncerRules));
   await system.create(path, withClientRules(fresh), file);
   await editTemplate(system, withClientRules);
+}
+
+/** Without the cluster's rules, the PgBouncer of a database host would refuse all clients of its load balancer. */
+async function offersRules(system: System, place: Place, signal: AbortSignal): Promise<boolean> {
+  let answer = '';
+  await insist(
+    'waiting until PostgreSQL on this host accepts connections',
+    { gauge: serverEffort(system, place.dataDirectory) },
+    async () => (answer = await sql(system, place, HAS_RULES_FUNCTION)) !== '',
+    'Look at the log: journalctl --unit pgcm-supervise',
+    signal,
+  );
+  return answer === 't';
 }
 
 /** `pgcm leave` keeps the template, and the next cluster of this host may have another port. */

@@ -40,7 +40,7 @@ export const choices: readonly (readonly [OptionName, string])[] = [
   ],
   [
     'route-allow',
-    'Clients are sent only to these networks, for example ["10.0.0.0/24"]. An empty list allows all.',
+    'Clients are sent only to these networks, for example ["10.0.0.0/24"]. An empty list means the members.',
   ],
   [
     'http-address',

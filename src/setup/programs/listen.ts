@@ -9,7 +9,7 @@ import { listenAddrOf, singleAddresses } from '../../adapters/pgbouncer/listen-a
 import { places, ports } from '../places.js';
 import { insist } from '../steps.js';
 import { UNIT_RESTART, worldReadable, type System } from '../system.js';
-import { withClientRules } from '../takeover/client-rules.js';
+import { withClientRules, withoutClientRules } from '../takeover/client-rules.js';
 import { readSiteFile } from '../update/site-file.js';
 import { editConfig } from './config-edit.js';
 import type { LocalEndpoint } from './endpoints.js';
@@ -19,8 +19,8 @@ import type { LocalEndpoint } from './endpoints.js';
 export interface ListenWish {
   /** The value of the option `listen`. */
   readonly listen: readonly string[];
-  /** Whether PgBouncer must begin to check the rules of pg_hba.conf. */
-  readonly needsRules: boolean;
+  /** Whether PgBouncer must begin, or cease, to check the rules of pg_hba.conf. Undefined changes nothing. */
+  readonly needsRules: boolean | undefined;
   readonly endpoints: readonly LocalEndpoint[];
 }
 
@@ -109,16 +109,18 @@ const logOf = (unit: string): string => `To see why, run on ${hostname()}: journ
 
 async function writeFiles(system: System, { listen, needsRules }: ListenWish): Promise<boolean> {
   const template = await readSiteFile(places.bouncerTemplate);
-  if (needsRules)
+  if (needsRules === true)
     await system.create(
       places.bouncerRules,
       bouncerRules([], { aliases: new Map(), interfaces: [] }),
       template.access,
     );
+  const file = needsRules === true ? places.bouncerRules : undefined;
   const isNewConfig = await editConfig(system, (config) =>
-    withListen(needsRules ? withText(config, 'pgbouncer-hba-file', places.bouncerRules) : config, listen),
+    withListen(needsRules === undefined ? config : withText(config, 'pgbouncer-hba-file', file), listen),
   );
-  const text = withListenAddr(needsRules ? withClientRules(template.text) : template.text, listen);
+  const checking = needsRules === true ? withClientRules : withoutClientRules;
+  const text = withListenAddr(needsRules === undefined ? template.text : checking(template.text), listen);
   return (await system.write(template.path, template.toBytes(text), template.access)) || isNewConfig;
 }
 

@@ -2,12 +2,12 @@ import { dirname, resolve } from 'node:path';
 import { oneLine } from '../../domain/one-line.js';
 import {
   acceptsPassword,
-  contains,
   networksOf,
   ownInterfaces,
   parseSiteRules,
   type SiteRule,
 } from '../../adapters/pgbouncer/hba.js';
+import { contains } from '../../util/net/networks.js';
 import type { Host } from '../host.js';
 import { places } from '../places.js';
 import { psqlCommand, sql } from '../programs/postgres.js';

@@ -8,7 +8,7 @@ import { places } from '../places.js';
  */
 export const SITE_RULES = `
   WITH rules AS (
-    SELECT ordinality AS place, type, address, netmask, database, user_name,
+    SELECT ordinality AS place, line_number, type, address, netmask, database, user_name,
            CASE WHEN array_to_string(options, ' ') ~ '(^| )clientcert=' THEN 'cert' ELSE auth_method END AS method,
            database && '{sameuser,samerole,samegroup}' AS is_personal,
            current_setting('server_version_num')::int >= 160000 AS has_patterns
@@ -26,6 +26,7 @@ export const SITE_RULES = `
   )
   SELECT coalesce(json_agg(json_build_object(
     'type', type, 'address', address, 'netmask', netmask, 'method', method, 'roles', coalesce(roles, '{}'),
+    'line', line_number, 'caller', host(inet_client_addr()),
     'databases', CASE WHEN 'all' <> ALL (database) THEN ARRAY(
       SELECT d FROM unnest(database) AS d
       WHERE d NOT IN ('replication', 'sameuser', 'samerole', 'samegroup') AND NOT (d LIKE '/%' AND has_patterns)
@@ -46,6 +47,9 @@ export const CREATE_RULES_FUNCTION = `
   REVOKE ALL ON FUNCTION pgcm.client_rules() FROM PUBLIC;
   GRANT EXECUTE ON FUNCTION pgcm.client_rules() TO pgcm_proxy`;
 
+/** Returns `t` if the cluster has that function. One from 0.6.0 lacks it until `pgcm update-setup` has run on its primary. */
+export const HAS_RULES_FUNCTION = "SELECT to_regprocedure('pgcm.client_rules()') IS NOT NULL AS found";
+
 const SETTINGS = `; pgcm proxy copies the rules of pg_hba.conf to auth_hba_file. With another auth_type, clients could bypass them.
 auth_type = hba
 auth_hba_file = ${places.bouncerRules}`;
@@ -60,3 +64,7 @@ export function withClientRules(template: string): string {
   }
   return withSettings(template, { auth_type: 'hba', auth_hba_file: places.bouncerRules });
 }
+
+/** Undoes `withClientRules` in a template of pgcm's own. */
+export const withoutClientRules = (template: string): string =>
+  template.replace(SETTINGS, 'auth_type = scram-sha-256');

@@ -10,6 +10,7 @@ import { signLocalCertificate } from '../certificates/identity.js';
 import { places } from '../places.js';
 import { insist, type Step } from '../steps.js';
 import type { System } from '../system.js';
+import type { Closing } from './access.js';
 import type { FileUpdate, UpdatePlan } from './plan.js';
 import {
   clearUserTimeout,
@@ -23,6 +24,7 @@ import { parseTemplate } from './template-entries.js';
 
 export interface Update {
   readonly plan: UpdatePlan;
+  readonly closing: Pick<Closing, 'before' | 'after'>;
   readonly system: System;
   /** Receives what the administrator should read after the last step. */
   readonly note: (text: string) => void;
@@ -33,7 +35,7 @@ const isChanged = ({ file, text }: FileUpdate): boolean => text !== file.text;
 
 /** The steps of `pgcm update-setup`. None of them restarts a PgBouncer that runs. */
 export async function updateSteps(given: Update): Promise<readonly Step[]> {
-  const { plan, system, note, signal } = given;
+  const { plan, closing, system, note, signal } = given;
   const certificate: Step = {
     what: `make sure that PgBouncer has a certificate for its clients: ${places.localCert}`,
     run: async () => {
@@ -77,6 +79,7 @@ export async function updateSteps(given: Update): Promise<readonly Step[]> {
     ...(plan.host === 'app' ? [certificate] : [guardStep(system, note)]),
     limit,
     protect,
+    ...closing.before,
     ...files.map(write),
     ...(files.length > 0 || (await isProxyBehind(given)) ? [restart] : []),
     ...plan.endpoints.map((endpoint) => ({
@@ -84,6 +87,7 @@ export async function updateSteps(given: Update): Promise<readonly Step[]> {
       run: () => startEndpoint(system, endpoint, signal),
     })),
     { what: 'check that the pooled PgBouncer uses its settings', run: () => settle(given) },
+    ...closing.after,
   ];
 }
 

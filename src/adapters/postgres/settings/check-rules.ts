@@ -2,10 +2,12 @@ import { readFile } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { z } from 'zod';
+import { quote } from '../../../domain/address.js';
 import type { RemoteLogin } from '../../../domain/checks/checkup.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { concerns, matches } from '../../../util/access-rules.js';
 import { CANDIDATE, inScratch, run, writeCandidate } from './check-settings.js';
+import type { Row } from '../client/connection.js';
 import type { ServerOptions } from '../options.js';
 import { reasonIn } from '../process/programs.js';
 import { quoteText } from './settings.js';
@@ -122,4 +124,41 @@ export function lockout(
 function resolved(name: string, user: string, groups: OwnLogins['groups']): readonly string[] {
   if (!name.startsWith('+') || groups === undefined) return [name];
   return groups.get(user)?.includes(name.slice(1)) === true ? [user] : [];
+}
+
+/** For `unknownNames`. */
+export const KNOWN_NAMES = `
+  SELECT ARRAY(SELECT rolname::text FROM pg_roles) AS roles, ARRAY(SELECT datname::text FROM pg_database) AS databases`;
+
+const DATABASE_WORDS = ['all', 'sameuser', 'samerole', 'samegroup', 'replication'];
+
+/** A member's report has room for this many characters in each warning. */
+const LONGEST_WARNING = 200;
+
+/**
+ * Names the roles and databases in the rules that do not exist. A misspelt name in a refusal refuses nobody.
+ * @param known the result of KNOWN_NAMES, if PostgreSQL has answered
+ */
+export function unknownNames(rules: readonly ParsedRule[], known: Row | undefined): readonly string[] {
+  if (known === undefined) return [];
+  const { roles, databases } = z.object({ roles: names, databases: names }).parse(known);
+  const missing = (kind: string, used: readonly string[], existing: readonly string[]): readonly string[] =>
+    [...new Set(used)].flatMap((name) =>
+      name.startsWith('/') || existing.includes(name) ? [] : `${kind} ${quote(name, 63)}`,
+    );
+  const users = rules.flatMap((rule) => rule.users.map((name) => name.replace(/^\+/, '')));
+  const all = [
+    ...missing('role', users, [...roles, 'all']),
+    ...missing(
+      'database',
+      rules.flatMap((rule) => rule.databases),
+      [...databases, ...DATABASE_WORDS],
+    ),
+  ];
+  return all.reduce<readonly string[]>((warnings, one) => {
+    const longer = `${warnings.at(-1) ?? ''}, ${one}`;
+    return warnings.length > 0 && longer.length <= LONGEST_WARNING
+      ? warnings.with(-1, longer)
+      : [...warnings, `the rules name what does not exist: ${one}`];
+  }, []);
 }

@@ -6,7 +6,6 @@ import { lostAndDoubt } from '../../bench/common/measure.js';
 import type { Failure, LoadConfig, LoadRecord } from '../../bench/load/records.js';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { bootReadmeHosts, readmeHosts, tokensIn, type ReadmeHost } from '../../playground/hosts/installed.js';
-import { CREATE_RULES_FUNCTION } from '../../src/setup/takeover/client-rules.js';
 import { eventually } from '../support/eventually.js';
 import { blocksIn, sectionOf } from '../support/manual.js';
 import { databaseHosts, primaryOf, sql, switchOver, untilWell } from './installed-cluster.js';
@@ -16,6 +15,7 @@ const example = (heading: string): string =>
 
 const [BRIDGE, BALANCER] = ['172.17.0.1', readmeHosts.app1];
 const IN_CONTAINER = 'nsenter --net=/run/netns/box';
+const WITH_TLS = 'env PGSSLMODE=require';
 const START_CONTAINER = `set -e
   ip link add docker0 up type bridge; ip address add ${BRIDGE}/16 dev docker0
   ip netns add box; ip link add veth0 type veth peer name eth0 netns box; ip link set veth0 master docker0 up
@@ -163,6 +163,14 @@ it('localhost works without the bridge, and its clients do not notice when the b
   assert.deepEqual([earlier, await fromContainer(), await stop()], [WORKING, WORKING, []]);
 });
 
+it('a container needs no TLS, but a client on another host does, on every port', async () => {
+  const plain = (): Promise<string> => viaEndpoints(`host=${BRIDGE} sslmode=disable`, IN_CONTAINER);
+  await soon('the proxy knows the new bridge', async () => (await plain()) === WORKING);
+  assert.equal((await viaEndpoints('host=pg02 sslmode=disable')).match(/login rejected/g)?.length, 3);
+  const direct = await hosts.run('app1', "psql -Xw 'host=pg02 user=app dbname=app sslmode=disable'");
+  assert.match(direct.stderr, /pg_hba.conf rejects connection/);
+});
+
 it("clients of HAProxy verify the load balancer's name on every host", async () => {
   await on(
     'app1',
@@ -179,7 +187,7 @@ it("clients of HAProxy verify the load balancer's name on every host", async () 
 });
 
 it('clients behind the bridge and behind HAProxy see no error in ten switchovers', async () => {
-  const stops = [await write('bridged', BRIDGE, IN_CONTAINER), await write('balanced', BALANCER)];
+  const stops = [await write('bridged', BRIDGE, IN_CONTAINER), await write('balanced', BALANCER, WITH_TLS)];
   for (let done = 0; done < 10; done += 1) await switchOver(hosts, 'pg01');
   assert.deepEqual(await Promise.all(stops.map((stop) => stop())), [[], []]);
 });
@@ -188,7 +196,7 @@ it('a reboot fails the checks first, and costs a client of HAProxy at most a rec
   await untilWell(hosts, 'app1');
   const primary = await primaryOf(hosts);
   await untilChecks(primary, '200 200 200');
-  const stop = await write('rebooted', BALANCER);
+  const stop = await write('rebooted', BALANCER, WITH_TLS);
   const meanwhile = untilChecks(primary, '503 503 503').then(() => viaEndpoints(`host=${primary}`), String);
   await hosts.reboot(primary);
   await untilChecks(primary, '200 200 200');
@@ -212,16 +220,29 @@ it('a PgBouncer that hangs, or is about to stop, fails only its own check', asyn
   assert.equal(meanwhile, WORKING);
 });
 
-it('with the client rules of a takeover, an application host checks the address of a container', async () => {
-  const primary = await primaryOf(hosts);
-  const psql = 'cd / && runuser -u postgres -- psql -XAt -v ON_ERROR_STOP=1';
-  await on(primary, psql, CREATE_RULES_FUNCTION);
-  const edit = (script: string): Promise<string> =>
-    on(primary, `sed -i '${script}' $(${psql} -c 'show hba_file')`);
-  await edit('1i host all all 172.17.0.0/16 reject');
-  await on('app1', `pgcm listen ${BRIDGE}`);
-  await soon('the container is refused', async () => !/^[tf]$/m.test(await fromContainer()));
+it('a container counts as its host, unless a rule names its own network', async () => {
+  const config = (verb: string, ...rules: string[]): Promise<string> =>
+    on('pg01', `pgcm config ${verb} ${rules.map((rule) => `hba='${rule}'`).join(' ')} 2>&1`);
+  await untilWell(hosts, 'app1');
+  await config('set', 'hostssl app app 10.0.0.0/24 scram-sha-256', 'host all app all reject');
+  assert.equal(await fromContainer(), WORKING);
+  const rules = ['host all all 172.17.0.0/16 reject', 'hostssl shpo visitor all ident'];
+  const said = await config('set', ...rules);
+  assert.match(said, /cannot serve the rule "hostssl shpo visitor all ident"/);
+  assert.match(said, /role "visitor", database "shpo"/);
+  assert.doesNotMatch(await fromContainer(), /^[tf]$/m);
   assert.equal(await viaEndpoints('host=localhost'), WORKING);
-  await edit('1d');
-  await soon('the container is admitted', async () => (await fromContainer()) === WORKING);
+  await config('unset', ...rules);
+  assert.equal(await fromContainer(), WORKING);
+});
+
+it('a proxy sends no client to an address that no member has', async () => {
+  const tls = '--cacert /etc/pgcm/tls/ca.crt --cert /etc/pgcm/tls/host.crt --key /etc/pgcm/tls/host.key';
+  await on('pg01', `etcdctl --endpoints https://10.0.0.1:2379 ${tls} put /master ${readmeHosts.app1}`);
+  await soon('the proxy has refused the address', async () =>
+    (await on('app1', 'journalctl -q -u pgcm-proxy')).includes(
+      `no member has the address ${readmeHosts.app1}`,
+    ),
+  );
+  assert.equal(await viaEndpoints('host=localhost'), WORKING);
 });

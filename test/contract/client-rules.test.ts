@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
@@ -7,7 +7,14 @@ import { Client } from 'pg';
 import { copyRules } from '../../src/daemons/proxy/rules.js';
 import { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
 import { newKey, selfSigned } from '../../src/setup/certificates/certificates.js';
-import { CREATE_RULES_FUNCTION } from '../../src/setup/takeover/client-rules.js';
+import { admissionBy, parseSiteRules } from '../../src/adapters/pgbouncer/hba.js';
+import { openLines, rulesWithRequiredTls, withRequiredTls } from '../../src/setup/programs/required-tls.js';
+import { CREATE_RULES_FUNCTION, SITE_RULES } from '../../src/setup/takeover/client-rules.js';
+import {
+  PLAIN_CLIENTS,
+  refusedByBouncer,
+  refusedByPostgres,
+} from '../../src/setup/update/refused-clients.js';
 import { eventually } from '../support/eventually.js';
 import { pgbouncerProgram } from './binaries.js';
 import { giveToServer } from './pgbouncer-server.js';
@@ -31,7 +38,9 @@ const all: readonly Login[] = roles.flatMap((role) =>
   databases.flatMap((database) => [near, far].map((from) => ({ role, database, from, tls: false }))),
 );
 
-async function admits(port: number, { role, database, from, tls }: Login): Promise<boolean> {
+const adminLogin = { user: 'pgbouncer', password: 'admin', database: 'pgbouncer', timeout: 10_000 };
+
+function clientOf(port: number, { role, database, from, tls }: Login): Client {
   const stream = (): Socket => {
     const socket = new Socket();
     const connect = socket.connect.bind(socket);
@@ -47,7 +56,11 @@ async function admits(port: number, { role, database, from, tls }: Login): Promi
     ssl,
     stream,
   });
-  client.on('error', () => undefined);
+  return client.on('error', () => undefined);
+}
+
+async function admits(port: number, login: Login): Promise<boolean> {
+  const client = clientOf(port, login);
   try {
     await client.connect();
     await client.query('select 1');
@@ -60,7 +73,7 @@ async function admits(port: number, { role, database, from, tls }: Login): Promi
 }
 
 for (const version of ['old', 'new'] as const) {
-  describe(`the ${version} PgBouncer of a server that was taken over`, () => {
+  describe(`the ${version} PgBouncer with the rules of its primary`, () => {
     const folder = serverFolder('rules');
     const path = (name: string): string => join(folder.path, name);
     const config = {
@@ -70,6 +83,7 @@ for (const version of ['old', 'new'] as const) {
     };
     let postgres: PostgresServer;
     let admin: Client;
+    let proxy: Client;
     let running: ServerProcess;
     let bouncer: PgBouncer;
     let port: number;
@@ -83,7 +97,7 @@ for (const version of ['old', 'new'] as const) {
       const key = newKey();
       write('key', key);
       write('cert', await selfSigned(key, signal));
-      write('hba', 'local all all trust\n');
+      write('hba', 'local all all trust\nhost all pgcm_proxy 127.0.0.1/32 trust\n');
       const settings = {
         ssl: 'on',
         ssl_cert_file: path('cert'),
@@ -97,7 +111,14 @@ for (const version of ['old', 'new'] as const) {
         await admin.query(`create role ${admin.escapeIdentifier(role)} login password 'secret'`);
       for (const name of databases) await admin.query(`create database ${name}`);
       await admin.query(`create role staff; create role seniors in role staff; grant seniors to bob;
-        create role pgcm_proxy; create schema pgcm; grant usage on schema pgcm to pgcm_proxy; ${CREATE_RULES_FUNCTION}`);
+        create role pgcm_proxy login; create schema pgcm; grant usage on schema pgcm to pgcm_proxy; ${CREATE_RULES_FUNCTION}`);
+      proxy = new Client({
+        host: '127.0.0.1',
+        port: postgres.port,
+        user: 'pgcm_proxy',
+        database: 'postgres',
+      });
+      await proxy.connect();
       const { rows } = await admin.query<{ line: string }>(
         `select format('"%s" "%s"', replace(rolname, '"', '""'), rolpassword) as line from pg_authid where rolpassword > ''`,
       );
@@ -105,38 +126,38 @@ for (const version of ['old', 'new'] as const) {
       write('rules', 'local pgbouncer all scram-sha-256\n');
       port = await freePort();
       const target = `host=127.0.0.1 port=${postgres.port}`;
+      write('more', `till = ${target} dbname=shop\n`);
       write(
         'ini',
-        `[databases]\n* = ${target}\nshop_ro = ${target} dbname=shop\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = ${port}
+        `[databases]\n* = ${target}\nshop_ro = ${target} dbname=shop\n%include ${path('more')}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = ${port}
 unix_socket_dir = ${folder.path}\nauth_type = hba\nauth_hba_file = ${path('rules')}\nauth_file = ${path('users')}
 admin_users = pgbouncer\npool_mode = transaction\nclient_tls_sslmode = allow\nclient_tls_ca_file = ${path('cert')}
 client_tls_cert_file = ${path('cert')}\nclient_tls_key_file = ${path('key')}\n`,
       );
       running = new ServerProcess(pgbouncerProgram(version), [path('ini')]);
-      const login = { user: 'pgbouncer', password: 'admin', database: 'pgbouncer', timeout: 10_000 };
-      bouncer = new PgBouncer({ socketDir: folder.path, port, ...login });
+      bouncer = new PgBouncer({ socketDir: folder.path, port, ...adminLogin });
       await eventually(() => bouncer.databases(signal).then(() => true, () => false)); // oxfmt-ignore
     });
     after(async () => {
       await running.end('SIGKILL');
       await admin.end();
+      await proxy.end();
       await postgres.stop();
       folder.remove();
     });
 
     /** PostgreSQL admits everybody from PgBouncer's address, so only PgBouncer can refuse a client. */
-    async function useRules(rules: string): Promise<void> {
-      write('hba', `local all all trust\nhost all all 127.0.0.1/32 scram-sha-256\n${rules}\n`);
+    async function useRules(rules: string, first = 'host all all 127.0.0.1/32 scram-sha-256'): Promise<void> {
+      write('hba', `local all all trust\n${first}\n${rules}\n`);
       const loaded = async (): Promise<unknown> =>
         (await admin.query('select pg_conf_load_time()::text')).rows;
       const earlier = JSON.stringify(await loaded());
       await admin.query('select pg_reload_conf()');
       await eventually(async () => JSON.stringify(await loaded()) !== earlier);
-      await admin.query('set role pgcm_proxy');
       const session = {
-        query: async (text: string) => (await admin.query<Record<string, string>>(text)).rows,
+        query: async (text: string) => (await proxy.query<Record<string, string>>(text)).rows,
       };
-      await copyRules(config, session, signal).finally(() => admin.query('reset role'));
+      await copyRules(config, session, signal);
       await bouncer.reload(signal);
       assert.doesNotMatch(running.output, /could not parse hba|does not match mask/);
     }
@@ -189,8 +210,54 @@ client_tls_cert_file = ${path('cert')}\nclient_tls_key_file = ${path('key')}\n`,
       await useRules(
         'host shop ann all reject\nhost shop bob all scram-sha-256\nhost all ann all scram-sha-256',
       );
-      const logins = ['ann', 'bob'].map((role) => ({ ...ann, role, database: 'shop_ro' }));
+      for (const database of ['shop_ro', 'till']) {
+        const logins = ['ann', 'bob'].map((role) => ({ ...ann, role, database }));
+        assert.deepEqual(await admitted(port, logins), logins.slice(1));
+      }
+    });
+
+    it('refuses a local client of a rejected role, although its pool has a connection', async () => {
+      const local = { ...ann, from: '127.0.0.1' };
+      await useRules('');
+      assert.ok(await admits(port, local));
+      await useRules(
+        'host all all all md5',
+        'hostssl staff ann 127.0.0.0/8 md5\nhost all ann 127.0.0.1/32 reject',
+      );
+      const logins = [local, { ...local, database: 'staff' }, { ...local, role: 'bob' }];
       assert.deepEqual(await admitted(port, logins), logins.slice(1));
+    });
+
+    it("demands TLS on both ports with a new cluster's rules, and knows beforehand whom that refuses", async () => {
+      const open = `host all bob ${near}/32 md5\nhost   all          all                        all  scram-sha-256\nhost all all all trust`;
+      await useRules(open, '');
+      const lines = openLines(readFileSync(path('hba'), 'utf8'));
+      const logins = [ann, { ...ann, role: 'bob' }, { ...ann, tls: true }, { ...ann, from: '127.0.0.1' }];
+      const ask = async (text: string): Promise<string> =>
+        (await admin.query<[string]>({ text: `select (${text})::text`, rowMode: 'array' })).rows[0]?.[0] ??
+        '';
+      const around = { aliases: new Map<string, string>(), interfaces: [] };
+      const willAdmit = admissionBy(
+        rulesWithRequiredTls(parseSiteRules(await ask(SITE_RULES)), lines),
+        around,
+      );
+      const clients = [port, postgres.port].flatMap((to) => logins.map((login) => clientOf(to, login)));
+      try {
+        await Promise.all(clients.map((client) => client.connect()));
+        const refused = { role: 'ann', database: 'shop', address: near, usesTls: false };
+        assert.deepEqual(
+          await refusedByBouncer({ ...adminLogin, socketDir: folder.path, port }, willAdmit, signal),
+          [{ port, ...refused }],
+        );
+        assert.deepEqual(refusedByPostgres(await ask(PLAIN_CLIENTS), lines, postgres.port), [
+          { port: postgres.port, ...refused },
+        ]);
+        await useRules(withRequiredTls(open, '\n'), '');
+        for (const to of [port, postgres.port]) assert.deepEqual(await admitted(to, logins), logins.slice(1));
+        await Promise.all(clients.map((client) => client.query('select 1')));
+      } finally {
+        await Promise.all(clients.map((client) => client.end()));
+      }
     });
 
     it('leaves local clients to PostgreSQL, and keeps its rules while pg_hba.conf has an error', async () => {

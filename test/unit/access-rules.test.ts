@@ -1,0 +1,163 @@
+import assert from 'node:assert/strict';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { describe, it } from 'node:test';
+import { admissionBy, type BouncerClient, type SiteRule } from '../../src/adapters/pgbouncer/hba.js';
+import { unknownNames, type ParsedRule } from '../../src/adapters/postgres/settings/check-rules.js';
+import { unservedRules } from '../../src/cli/operations/unserved-rules.js';
+import { parseAddress } from '../../src/domain/address.js';
+import { containerNetworks } from '../../src/util/net/container-networks.js';
+import { netmaskOf } from '../../src/util/net/networks.js';
+
+const docker = { address: '172.17.0.0', netmask: '255.255.0.0' };
+
+describe('a container on an application host', () => {
+  const rule = (text: string): SiteRule => {
+    const [type = '', network = '', method = ''] = text.split(' ');
+    const [address = '', bits] = network.split('/');
+    const netmask = bits === undefined ? null : netmaskOf(address, Number(bits));
+    return { type, address, netmask, method, databases: null, roles: ['ann'], caller: '10.0.0.4' };
+  };
+  const admits = (rules: readonly string[], client: Partial<BouncerClient> = {}): boolean =>
+    admissionBy(rules.map(rule), { aliases: new Map(), interfaces: [], containers: [docker] })({
+      role: 'ann',
+      database: 'shop',
+      address: '172.17.0.2',
+      usesTls: false,
+      ...client,
+    });
+
+  it('needs no TLS, unlike a client on another host', () => {
+    const rules = ['hostssl all md5', 'hostnossl all reject'];
+    assert.deepEqual([admits(rules), admits(rules, { address: '172.18.0.2' })], [true, false]);
+  });
+
+  it('counts as its host', () => {
+    assert.equal(admits(['hostssl 10.0.0.0/24 md5', 'host all reject']), true);
+    assert.equal(admits(['hostssl 10.0.0.0/30 md5', 'host all reject']), false);
+    assert.equal(admits(['hostssl 10.0.0.0/24 md5', 'host 0.0.0.0/0 reject']), true);
+  });
+
+  it('obeys a rule for its own address first', () => {
+    for (const network of ['172.16.0.0/12', '172.17.0.2/32'])
+      assert.equal(admits(['hostssl 10.0.0.0/24 md5', `host ${network} reject`]), false);
+    assert.equal(admits(['hostssl 10.0.0.0/24 md5', 'host 172.17.0.3/32 reject']), true);
+  });
+
+  it('is left to PostgreSQL where only that can tell whether a rule covers the host', () => {
+    assert.equal(admits(['hostssl app1.example md5', 'host all reject']), true);
+  });
+});
+
+describe("the networks of a host's containers", () => {
+  const hex = (address: string): string =>
+    new Uint32Array(Uint8Array.from(address.split('.').map(Number)).buffer)[0]?.toString(16) ?? '';
+  const route = (device: string, address: string, netmask: string, gateway = '0.0.0.0'): string =>
+    `${[device, hex(address), hex(gateway), 1, 0, 0, 0, hex(netmask), 0, 0, 0].join('\t')}\n`;
+
+  it('are those of its bridges that lead nowhere else, once it listens on one', async (t) => {
+    const root = mkdtempSync(join(tmpdir(), 'pgcm-bridges-'));
+    t.after(() => rmSync(root, { recursive: true }));
+    const put = (path: string, text = ''): void => {
+      mkdirSync(dirname(join(root, path)), { recursive: true });
+      writeFileSync(join(root, path), text);
+    };
+    const ports = {
+      veth: {},
+      card: { device: '' },
+      vxlan: { uevent: 'DEVTYPE=vxlan' },
+      tap: { tun_flags: '' },
+      uplink: {},
+    };
+    for (const [port, files] of Object.entries(ports)) {
+      put(`sys/class/net/br-${port}/brif/${port}`);
+      for (const [name, text] of Object.entries({ uevent: '', iflink: '2', ...files }))
+        put(`sys/class/net/${port}/${name}`, text);
+    }
+    mkdirSync(join(root, 'sys/class/net/docker0/brif'), { recursive: true });
+    const routes = [
+      route('docker0', docker.address, docker.netmask),
+      ...Object.keys(ports).map((port, at) => route(`br-${port}`, `10.${at}.0.0`, '255.255.255.0')),
+      route('br-uplink', '0.0.0.0', '0.0.0.0', '10.4.0.254'),
+      route('eth0', '10.9.0.0', '255.255.255.0'),
+    ];
+    put('proc/net/route', `Iface\n${routes.join('')}`);
+    assert.deepEqual(await containerNetworks(['172.17.0.1'], root), [
+      docker,
+      { address: '10.0.0.0', netmask: '255.255.255.0' },
+    ]);
+    assert.deepEqual(await containerNetworks(['10.1.0.1', '10.9.0.1'], root), []);
+  });
+});
+
+describe('what pgcm config says about rules', () => {
+  const members = [1, 2].map((at) => ({ name: `pg0${at}`, address: parseAddress(`10.0.0.${at}`) }));
+  const about = (...rules: string[]): string => unservedRules(rules, members).join('\n');
+
+  it('is nothing if the endpoints can serve them', () => {
+    const rules = [
+      'hostssl shop, till "a b",+staff 10.0.0.0 255.255.255.0 scram-sha-256 # ldap',
+      'hostssl shop ann 2001:db8::/32 md5',
+      'host replication copier backup.example ldap',
+      'host all "a b",+staff all reject',
+    ];
+    assert.equal(about(...rules), '');
+  });
+
+  it('names each one that they cannot serve, without its options', () => {
+    const rules = [
+      'hostssl all +staff all ldap',
+      'hostssl all ann 10.1.0.0/16 md5',
+      'hostgssenc all ann all trust',
+      'host all bob .example.com reject',
+      'host all bob office.example.com md5',
+      'local all bob peer',
+      'host all bob ::1/128 md5',
+    ];
+    const options = ['ldapbindpasswd="a secret"', 'clientcert=verify-ca'];
+    const said = unservedRules(
+      rules.map((rule, at) => `${rule} ${options[at] ?? ''}`),
+      members,
+    );
+    assert.deepEqual(
+      said.map((one) => /"(.*)"/.exec(one)?.[1]),
+      rules,
+    );
+  });
+
+  it("names the members from which PostgreSQL would refuse an admitted client's PgBouncer", () => {
+    const [office, rest] = ['hostssl shop ann 192.0.2.0/24 md5', 'host all ann all reject'];
+    assert.match(about(office, rest), /192\.0\.2\.0.* pg01, pg02\./);
+    assert.match(about(office, 'hostssl shop ann 10.0.0.1/32 md5', rest), /192\.0\.2\.0.* of pg02\./);
+    assert.equal(about(office, 'hostssl shop ann 10.0.0.0/30 md5', rest), '');
+  });
+
+  it('is no crash for a rule that PostgreSQL will refuse', () => {
+    for (const rule of [
+      'host',
+      'host a b 10.0.0.0/x md5',
+      'host a b 10.0.0.0/99 md5',
+      'host a b ::2 1.2.3.4 md5',
+      'host "a',
+    ])
+      assert.doesNotThrow(() => about('host a b 10.1.0.0/16 md5', rule), rule);
+  });
+
+  it('names each role and database that does not exist', () => {
+    const rule = (databases: string[], users: string[]): ParsedRule => ({
+      ...{ line: 1, type: 'host', address: 'all', netmask: '', method: 'reject', options: [], error: '' },
+      databases,
+      users,
+    });
+    const known = { roles: ['ann', 'staff'], databases: ['shop'] };
+    assert.deepEqual(
+      unknownNames([rule(['all', 'sameuser', 'shop', '/^s'], ['all', 'ann', '+staff'])], known),
+      [],
+    );
+    const many = Array.from({ length: 20 }, (_, at) => `visitor${at}`);
+    const said = unknownNames([rule(['shpo'], ['+stuff', ...many])], known);
+    assert.deepEqual(said.join().match(/(?<=")\w+(?=")/g), ['stuff', ...many, 'shpo']);
+    assert.ok(said.every((one) => one.length <= 200));
+  });
+});

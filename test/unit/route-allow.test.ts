@@ -84,7 +84,7 @@ describe('a proxy from pgcm init or pgcm join, without route-allow', () => {
     return {
       got,
       async route(address) {
-        await published.publish(parseAddress(address), revisionOf(await published.read(never)), never);
+        await published.publish(parseAddress(address), revisionOf(await published.read()));
         await setImmediate();
       },
       async topology(one) {

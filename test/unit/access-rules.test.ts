@@ -7,6 +7,7 @@ import { admissionBy, type BouncerClient, type SiteRule } from '../../src/adapte
 import { unknownNames, type ParsedRule } from '../../src/adapters/postgres/settings/check-rules.js';
 import { unservedRules } from '../../src/cli/operations/unserved-rules.js';
 import { parseAddress } from '../../src/domain/address.js';
+import { md5RolesIn } from '../../src/setup/update/refused-clients.js';
 import { containerNetworks } from '../../src/util/net/container-networks.js';
 import { netmaskOf } from '../../src/util/net/networks.js';
 
@@ -48,6 +49,17 @@ describe('a container on an application host', () => {
   it('is left to PostgreSQL where only that can tell whether a rule covers the host', () => {
     assert.equal(admits(['hostssl app1.example md5', 'host all reject']), true);
   });
+});
+
+it('pgcm update-setup knows that a role with an md5 hash fails a rule for SCRAM', () => {
+  const md5Roles = md5RolesIn(`"ann" "SCRAM-SHA-256$4096:a$b:c"\n"bob" "md5${'0'.repeat(32)}"\n`);
+  const roles = ['ann', 'bob'];
+  const admitted = (method: string): readonly string[] => {
+    const rule = { type: 'host', address: 'all', netmask: null, method, databases: null, roles };
+    const admits = admissionBy([rule], { aliases: new Map(), interfaces: [] }, md5Roles);
+    return roles.filter((role) => admits({ role, database: 'shop', address: '10.0.0.9', usesTls: true }));
+  };
+  assert.deepEqual([admitted('scram-sha-256'), admitted('md5')], [['ann'], roles]);
 });
 
 describe("the networks of a host's containers", () => {

@@ -104,10 +104,14 @@ export interface BouncerClient {
   readonly usesTls: boolean;
 }
 
-/** Tells whether PgBouncer would ask a client for its password, with the file that `bouncerRules` makes. */
+/**
+ * Tells whether a client could log in with its password, with the file that `bouncerRules` makes.
+ * @param md5Roles the roles whose hash cannot satisfy a rule for SCRAM
+ */
 export function admissionBy(
   rules: readonly SiteRule[],
   around: HbaSurroundings,
+  md5Roles: readonly string[] = [],
 ): (client: BouncerClient) => boolean {
   const lines = hbaLines(rules, around);
   return ({ role, database, address, usesTls }) => {
@@ -118,7 +122,7 @@ export function admissionBy(
         databases?.includes(database) !== false &&
         roles?.includes(role) !== false,
     );
-    return first !== undefined && first.method !== 'reject';
+    return first?.method === 'md5' || (first?.method === 'scram-sha-256' && !md5Roles.includes(role));
   };
 }
 

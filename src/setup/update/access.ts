@@ -21,7 +21,13 @@ import {
 } from '../takeover/client-rules.js';
 import { keepCopy } from '../takeover/copies.js';
 import type { UpdatePlan } from './plan.js';
-import { PLAIN_CLIENTS, refusedByBouncer, refusedByPostgres, type RefusedClient } from './refused-clients.js';
+import {
+  md5RolesIn,
+  PLAIN_CLIENTS,
+  refusedByBouncer,
+  refusedByPostgres,
+  type RefusedClient,
+} from './refused-clients.js';
 import { pooledConsole } from './running-bouncer.js';
 
 /**
@@ -146,7 +152,7 @@ async function closeBouncer(
   const running: LocalEndpoint[] = [];
   for (const endpoint of [{ ...pooledEndpoint, port: pooledConsole(options).port }, ...plan.endpoints])
     if (await system.isActive(endpoint.unit)) running.push(endpoint);
-  const admits = admissionBy(rules, around);
+  const admits = admissionBy(rules, around, md5RolesIn((await system.read(places.bouncerUsers)) ?? ''));
   const lists = running.map(({ port }) =>
     refusedByBouncer({ ...pooledConsole(options), port }, admits, signal),
   );

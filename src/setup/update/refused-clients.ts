@@ -8,6 +8,13 @@ export interface RefusedClient extends BouncerClient {
   readonly port: number;
 }
 
+/** @param users the content of PgBouncer's auth_file */
+export function md5RolesIn(users: string): readonly string[] {
+  return [...users.matchAll(/^"(.*)" "md5[\da-f]{32}"$/gm)].map(([, name = '']) =>
+    name.replaceAll('""', '"'),
+  );
+}
+
 /** @param admits the result of `admissionBy` */
 export async function refusedByBouncer(
   admin: ConsoleOptions,

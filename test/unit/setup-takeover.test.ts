@@ -121,6 +121,7 @@ describe('the rules for PgBouncer', () => {
       }
       assert.equal(withClientRules(ini), ini);
     }
+    assert.match(withClientRules(`${fresh}%include /site.ini\n`), /^%include [^]*^auth_type = hba$/m);
     assert.deepEqual([...aliasesIn(fresh)], [['app_ro', 'app']]);
   });
 

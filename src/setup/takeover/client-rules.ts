@@ -58,8 +58,9 @@ auth_hba_file = ${places.bouncerRules}`;
 export function withClientRules(template: string): string {
   const { auth_type: type, auth_hba_file: file } = settingsOf(template);
   if (type === 'hba' && file === places.bouncerRules) return template;
+  // An included file could override a line in the middle.
   const usual = /^auth_type = scram-sha-256$/m;
-  if (usual.test(template) && template.match(/^\s*auth_(type|hba_file)\b/gim)?.length === 1) {
+  if (usual.test(template) && template.match(/^\s*(auth_type|auth_hba_file|%include)\b/gim)?.length === 1) {
     return template.replace(usual, SETTINGS);
   }
   return withSettings(template, { auth_type: 'hba', auth_hba_file: places.bouncerRules });

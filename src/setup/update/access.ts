@@ -73,7 +73,7 @@ export async function planClosing(given: ClosingRequest): Promise<Closing> {
     return await closingOf(given);
   } catch (error) {
     // The other updates need no PostgreSQL, and may be what it lacks.
-    if (!hasCode(error, 'unavailable', 'timed-out', 'invalid-answer')) throw error;
+    if (!hasCode(error, 'unavailable', 'timed-out', 'refused', 'invalid-answer')) throw error;
     return postponed(given.plan, describeError(error));
   }
 }

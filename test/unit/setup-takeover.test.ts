@@ -3,7 +3,8 @@ import { describe, it } from 'node:test';
 import { settingsOf } from '../../src/adapters/pgbouncer/endpoints/derive.js';
 import { readOnlyIni } from '../../src/adapters/pgbouncer/endpoints/read-only-ini.js';
 import { sessionIni } from '../../src/adapters/pgbouncer/endpoints/session-ini.js';
-import { aliasesIn, bouncerRules, contains, type SiteRule } from '../../src/adapters/pgbouncer/hba.js';
+import { aliasesIn, bouncerRules, type SiteRule } from '../../src/adapters/pgbouncer/hba.js';
+import { contains } from '../../src/util/net/networks.js';
 import { newTemplate } from '../../src/setup/programs/bouncer.js';
 import { sandboxFor } from '../../src/setup/debian/folders.js';
 import { places } from '../../src/setup/places.js';
@@ -120,6 +121,7 @@ describe('the rules for PgBouncer', () => {
       }
       assert.equal(withClientRules(ini), ini);
     }
+    assert.match(withClientRules(`${fresh}%include /site.ini\n`), /^%include [^]*^auth_type = hba$/m);
     assert.deepEqual([...aliasesIn(fresh)], [['app_ro', 'app']]);
   });
 

@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import { env } from 'node:process';
 import { FOR_HOST, Room } from '../../../adapters/postgres/disk/room.js';
 import { programOf, reasonIn } from '../../../adapters/postgres/process/programs.js';
+import { marked } from '../../../domain/checks/server-text.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { SESSION_OPTIONS } from '../../../domain/routing/session-settings.js';
 import { exec, WHILE_ADVANCING } from '../../../util/exec.js';

@@ -145,6 +145,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       'Run this command on each host after an upgrade of pgcm. It turns on the session and read-only endpoints, and ' +
         "updates the settings in PgBouncer's template that still have the default of an earlier release. Your own " +
         'changes stay. The command lists what it changes and what it keeps, and leaves a copy beside each file. Needs root.',
+      "It also makes PgBouncer check the cluster's access rules, and demands TLS from clients that are not local. For " +
+        'that, begin on the primary. If a connected client could not log in again, the command lists it, and asks first.',
       'Clients notice nothing, and you can repeat the command. It is only for hosts that `pgcm init` or `pgcm join` has set up.',
     ],
     statuses: usual,

@@ -197,7 +197,10 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     options: ['etcd-endpoints', 'token', 'replace-certificate', 'dry-run'],
   },
   'move-back': { examples: ['pgcm move-back --dry-run', 'pgcm move-back'], options: ['dry-run', 'force'] },
-  'update-setup': { examples: ['pgcm update-setup --dry-run', 'pgcm update-setup'], options: ['dry-run'] },
+  'update-setup': {
+    examples: ['pgcm update-setup --dry-run', 'pgcm update-setup'],
+    options: ['dry-run', 'yes'],
+  },
   leave: { examples: ['pgcm leave --dry-run', 'pgcm leave'], options: ['dry-run'] },
   remove: { examples: ['pgcm remove pg03'], options: [] },
   create: {

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { addEmptyHost, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { lastRelease } from '../../playground/last-release.js';
-import { databaseHosts, sql, untilWell } from './installed-cluster.js';
+import { databaseHosts, primaryOf, sql, untilWell } from './installed-cluster.js';
 import { bouncerPids, checkEndpoints } from './installed-endpoints.js';
 import { checksum, rollingUpgrade, type Release, type Upgraded } from './rolling-upgrade.js';
 import { events } from '../../src/domain/events.js';
@@ -105,16 +105,37 @@ function restoreTests({ cluster }: Upgraded): void {
 }
 
 function updateTests({ cluster, switchOverUnderLoad }: Upgraded): void {
-  it('update-setup keeps the template, which has no new default, and restarts no PgBouncer', async () => {
+  it('update-setup begins on the primary, and asks before it refuses a connected client', async () => {
+    await untilWell(cluster(), 'app1');
+    assert.match(await cluster().check('app1', 'pgcm update-setup'), /app1 is not closed yet/);
+    const primary = await primaryOf(cluster());
+    const psql = (port: number): string =>
+      `psql -XAt 'host=${primary} port=${port} user=app dbname=app passfile=/etc/pgcm/app.pgpass sslmode=disable'`;
+    const sleeping = "select count(*) from pg_stat_activity where query = 'select pg_sleep(20)'";
+    const clients = [5432, 6433].map((port) =>
+      cluster().check('app1', `${psql(port)} -c 'select pg_sleep(20)'`),
+    );
+    await eventually(async () => (await sql(cluster(), 'app1', sleeping)) === '2', {
+      limit: 15_000,
+      every: 200,
+    });
+    const { status, stdout } = await cluster().run(primary, 'pgcm update-setup');
+    assert.notEqual(status, 0);
+    assert.match(stdout, /5432 +app +app +10\.0\.0\.4 +no\n +6433 +app +app +10\.0\.0\.4 +no\n\n/);
+    await cluster().check('app1', `${psql(6432)} -c 'select 1'`);
+    await cluster().check(primary, 'pgcm update-setup --yes');
+    await Promise.all(clients);
+    for (const port of [5432, 6432, 6433, 6434])
+      assert.match((await cluster().run('app1', `${psql(port)} -c 'select 1'`)).stderr, /reject/);
+  });
+
+  it('update-setup closes each host, and restarts no PgBouncer', async () => {
     for (const host of [...databaseHosts, 'app1'] as const) {
       await untilWell(cluster(), host);
-      const template = (): Promise<string> =>
-        cluster().check(host, 'cat /etc/pgbouncer/pgbouncer.ini.template');
       const pids = await bouncerPids(cluster(), host);
-      const released = await template();
       // Nobody has edited the template, so no value may pass for the site's own.
-      assert.doesNotMatch(await cluster().check(host, 'pgcm update-setup'), /^ {2}keep /m);
-      assert.equal(await template(), released);
+      assert.doesNotMatch(await cluster().check(host, 'pgcm update-setup'), /^ {2}keep |not closed/m);
+      assert.match(await cluster().check(host, 'cat /etc/pgbouncer/pgbouncer.ini'), /^auth_type = hba$/m);
       await checkEndpoints(cluster(), host);
       assert.deepEqual(await bouncerPids(cluster(), host), pids);
     }

@@ -271,6 +271,7 @@ describe('a takeover', () => {
     assert.ok(!(await admits('pgcm_proxy', proxy, 'postgres', false)));
     assert.ok(!(await admits('pgcm_proxy', proxy, 'template1')));
     assert.ok(!(await admits('app', app, 'template1')));
+    assert.ok(!(await admits('app', app, 'app', false)));
     assert.equal(
       await site.run(`select distinct address from pg_hba_file_rules where type <> 'local'`),
       'all',

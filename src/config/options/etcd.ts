@@ -79,8 +79,8 @@ export const etcdOptions = {
     explain:
       'The networks of the Postgres nodes, for example 10.0.0.0/24. pgcm rejects and logs any address ' +
       'outside these networks: supervise does not publish it, and proxies do not use it. This stops an ' +
-      'attacker with write access to etcd from sending clients to an outside server. If not set, every ' +
-      'address is accepted.',
+      'attacker with write access to etcd from sending clients to an outside server. If not set, a host ' +
+      'from pgcm init or pgcm join accepts the addresses of the members, and any other host every address.',
   }),
   'etcd-tls-ca': pemFile(
     'certificate',

@@ -263,7 +263,7 @@ export const operationOptions = {
   yes: option({
     kind: boolean(),
     default: false,
-    commands: ['config', 'restore', 'upgrade', 'rejoin'],
+    commands: ['config', 'restore', 'upgrade', 'rejoin', 'update-setup'],
     explain: 'Does not ask for confirmation. It counts only as a flag.',
   }),
   'from-backup': option({

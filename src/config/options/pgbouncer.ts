@@ -82,7 +82,7 @@ export const pgbouncerOptions = {
     explain:
       "auth_hba_file of PgBouncer. If this option is set, pgcm fills the file with the rules of the primary's " +
       'pg_hba.conf, so that PgBouncer admits no client from an address that PostgreSQL would refuse. This needs ' +
-      'pgbouncer-users-file, and the function pgcm.client_rules(). pgcm init --existing sets all this up.',
+      'pgbouncer-users-file, and the function pgcm.client_rules(). pgcm init and pgcm join set all this up.',
   }),
   'max-replica-lag': option({
     kind: size(),

@@ -9,6 +9,8 @@ import { proxyDaemon, type ProxyDaemon, type ProxyParts } from './daemon.js';
 import { isReportedUp } from '../../domain/cluster/published-topology.js';
 import { PatientProbe } from '../../proxy/holding/patient-probe.js';
 import { HEALTH_POLL_INTERVAL } from '../../proxy/proxy-answers.js';
+import { onlyToMembers } from '../../proxy/routing/member-routes.js';
+import { places } from '../../setup/places.js';
 import { choosingEtcdMember } from './etcd-choice.js';
 import { probeHost } from '../../util/net/probe-host.js';
 import type { Service } from '../../util/tasks/service-group.js';
@@ -80,13 +82,18 @@ export function wireProxy(config: ConfigOf<'proxy'>, adapters: ProxyAdapters): W
       (endpoint) => /:(\d+)\/?$/.exec(endpoint)?.slice(1).map(Number) ?? [],
     ),
   });
-  const daemon: ProxyDaemon = proxyDaemon({
-    ...rest,
-    identity: { id, host, instance: randomUUID(), version },
+  const stores = {
     // When an etcd member fails, probe the primary at once. The etcd member may have failed because its host is down,
     // and the primary may be on that host too.
     routes: routeStore(etcd, config, log, () => daemon.hold.probeNow()),
     topologies: topologyStore(etcd, config, log),
+  };
+  // In a setup by hand, other programs may write the route.
+  const isInstalled = config['pgbouncer-password-file'] === places.bouncerPassword;
+  const daemon: ProxyDaemon = proxyDaemon({
+    ...rest,
+    identity: { id, host, instance: randomUUID(), version },
+    ...(isInstalled && config['route-allow'].length === 0 ? onlyToMembers(stores) : stores),
     record: entitlementStore(etcd, config, log),
     requests: pauseRequests(etcd, config, log),
     registration: proxyRegistration(etcd, { id, host, member: config['member-name'] || undefined }, log),

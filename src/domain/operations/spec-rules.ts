@@ -66,5 +66,5 @@ function mistakeInRule(rule: string): string | undefined {
   if (/[\0\n\r]|\\\s*$/.test(rule)) return `the rule ${quote(rule)} must be one line`;
   if (isSealed(rule) || /^(local|host|hostssl|hostnossl|hostgssenc|hostnogssenc)\s/.test(rule))
     return undefined;
-  return `${quote(rule)} is no rule for pg_hba.conf. A rule looks like: host DATABASE ROLE 10.0.0.0/24 scram-sha-256`;
+  return `${quote(rule)} is no rule for pg_hba.conf. A rule looks like: hostssl DATABASE ROLE 10.0.0.0/24 scram-sha-256`;
 }

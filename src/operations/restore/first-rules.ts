@@ -49,7 +49,7 @@ export async function configureFirst(
   if (rules === undefined) {
     return [
       'The access rules of the old cluster are unknown, so no client may connect yet. Add each rule like this: ' +
-        "pgcm config set hba='host DATABASE ROLE 10.0.0.0/24 scram-sha-256'",
+        "pgcm config set hba='hostssl DATABASE ROLE 10.0.0.0/24 scram-sha-256'",
     ];
   }
   return old === 'backup'

@@ -18,7 +18,9 @@ import { openOwnFolders } from '../installation.js';
 import { renewOutdatedPasswords } from './kit-passwords.js';
 import { places } from '../places.js';
 import { createDatabase, createRoles, startSupervise, waitForPrimary } from '../programs/postgres.js';
-import { inheritAccess } from './restored.js';
+import { editAsPostgres } from '../programs/postgres-files.js';
+import { withRequiredTls } from '../programs/required-tls.js';
+import { inheritAccess, isFromBackup } from './restored.js';
 import { requireOwnKeys } from '../join/shared-etcd.js';
 import type { Step } from '../steps.js';
 import { KEPT_SETTINGS } from '../takeover/certificate.js';
@@ -132,9 +134,14 @@ export async function initSteps(
         withEtcd(endpoints, given, async (etcd) => {
           if (existing !== undefined) await openExisting(system, existing, signal);
           const store = new EtcdEntitlementStore(etcd, reading, log);
-          if ((await store.read(signal)).kind !== 'missing') return;
-          if (sized !== undefined) await storeFirstSettings(etcd, sized, signal);
-          await whileStopped(system, () => createDatabase(system, secrets, given.backup));
+          if ((await store.read(signal)).kind === 'missing') {
+            if (sized !== undefined) await storeFirstSettings(etcd, sized, signal);
+            await whileStopped(system, () => createDatabase(system, secrets, given.backup));
+          }
+          // Data from a takeover or a backup keeps its rules, and so does a cluster that has run already.
+          const isOwn = secrets.takeover === undefined && !(await isFromBackup(system));
+          if (isOwn && secrets.place.configFile === '' && !(await system.exists(places.hostId)))
+            await editAsPostgres(system, `${dataDirectory}/pg_hba.conf`, withRequiredTls);
         }),
     },
     {

@@ -1,5 +1,5 @@
 import { inheritance, inheritanceFile, type Inheritance } from '../../adapters/postgres/data/inheritance.js';
-import { readSecrets, writeSecrets, type ClusterSecrets } from '../certificates/cluster-secrets.js';
+import { writeSecrets, type ClusterSecrets } from '../certificates/cluster-secrets.js';
 import type { Host } from '../host.js';
 import { places } from '../places.js';
 import { editAsPostgres, readAs } from '../programs/postgres-files.js';
@@ -47,11 +47,5 @@ export async function restoreNotes(system: System): Promise<readonly string[]> {
   const local =
     'The old PgBouncer listened on single addresses, so this one listens only on localhost by default. ' +
     'To open others, run on each database host that had no --listen: pgcm listen ADDRESS';
-  // A kit that was not saved by root does not say that the old cluster was taken over.
-  const lacksRules =
-    bouncer?.authType === 'hba' &&
-    bouncer.rules === undefined &&
-    (await readSecrets(system))?.takeover === undefined;
-  const closed = `PgBouncer admits only local clients. Add rules for the others to ${places.bouncerRules} on each database host`;
-  return [...notes, ...(bouncer?.isLocal === true ? [local] : []), ...(lacksRules ? [closed] : [])];
+  return [...notes, ...(bouncer?.isLocal === true ? [local] : [])];
 }

@@ -49,7 +49,7 @@ export async function writePasswordFiles(system: System, secrets: ClusterSecrets
 function takeoverOptions({ place: { socketDir }, takeover }: ClusterSecrets): OptionValues {
   return {
     ...(socketDir === undefined ? {} : { 'postgres-socket-dir': socketDir }),
-    ...(takeover && { 'standby-user': takeover.standbyUser, 'pgbouncer-hba-file': places.bouncerRules }),
+    ...(takeover && { 'standby-user': takeover.standbyUser }),
   };
 }
 

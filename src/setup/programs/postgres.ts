@@ -159,7 +159,7 @@ export async function createRoles(system: System, secrets: ClusterSecrets): Prom
     -- Only the shared login of an earlier release calls the function itself.
     SELECT 'GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy' FROM pg_roles WHERE rolname = 'pgcm_proxy' AND rolcanlogin \\gexec
     ${grantReservedSlots(['pgcm', 'pgcm_proxy', standbyUserOf(secrets)])}`);
-  if (takeover !== undefined) await run(CREATE_RULES_FUNCTION);
+  await run(CREATE_RULES_FUNCTION);
   // A role `app` of the site must not get a database that it did not have.
   if (takeover?.createsApp === false) return;
   if ((await sql(system, place, `SELECT count(*) FROM pg_database WHERE datname = 'app'`)) !== '0') return;

@@ -43,13 +43,14 @@ export function ownRules({
   return [
     `hostssl  all,replication  ${standbyUser}  all  scram-sha-256`,
     'hostssl  postgres  pgcm_proxy  all  scram-sha-256',
-    ...(createsApp ? ['host     app  app  all  scram-sha-256'] : []),
+    ...(createsApp ? ['hostssl  app  app  all  scram-sha-256'] : []),
     `host     all,replication  ${roles.join(',')}  all  reject`,
   ];
 }
 
 /** The rule with which earlier releases admitted every role from the subnets of the primary. */
 export const OPEN_RULE = 'host  all  all  samenet  scram-sha-256';
+const EARLIER_APP_RULE = 'host     app  app  all  scram-sha-256';
 const OPEN_COMMENT = '# Added by pgcm: clients of PgBouncer on all hosts.';
 const EARLIER_FIRST = '# Added by pgcm: the members of the cluster, and pgcm proxy.';
 export const EARLIER_RULES = [
@@ -67,7 +68,7 @@ export function withOwnRules(text: string, newline: string, rules: readonly stri
 
 /** Removes the lines of this and of earlier releases. A line that the administrator has changed stays. */
 export function withoutOwnRules(text: string, rules: readonly string[]): string {
-  const own = [FIRST, ...rules, LAST, EARLIER_FIRST, ...EARLIER_RULES, OPEN_COMMENT];
+  const own = [FIRST, ...rules, LAST, EARLIER_FIRST, ...EARLIER_RULES, EARLIER_APP_RULE, OPEN_COMMENT];
   const lines = linesIn(text);
   const isOwn = (line: string, at: number): boolean =>
     own.includes(line.trim()) || (line.trim() === OPEN_RULE && lines[at - 1]?.trim() === OPEN_COMMENT);

@@ -13,7 +13,14 @@ import { errorsAtStart } from '../checkup/server-checkup.js';
 import { textOf, withConnection, type Row } from '../client/connection.js';
 import { withOwnArchive } from '../archive/backup-archive.js';
 import { SESSIONS, UNITS, warningsAbout } from './check-effects.js';
-import { lockout, parseRules, type OwnLogins, type ParsedRule } from './check-rules.js';
+import {
+  KNOWN_NAMES,
+  lockout,
+  parseRules,
+  unknownNames,
+  type OwnLogins,
+  type ParsedRule,
+} from './check-rules.js';
 import { checkSettings, run } from './check-settings.js';
 import { LIMIT_NAMES } from '../data/control-file.js';
 import { brokenLines, describeLine } from './ignored-reloads.js';
@@ -100,8 +107,8 @@ export class PostgresConfigurator implements Configurator {
     const rules = await this.#checkRules(wanted.hba, addresses, signal);
     const { stdout } = await run(options, ['postgres', '--describe-config'], signal);
     const atStart = stdout.split('\n').map((line) => line.toLowerCase().split('\t'));
-    const [units = [], sessions = []] = await Promise.all(
-      [UNITS, SESSIONS].map((sql) => this.#ask(sql, signal).catch(() => [])),
+    const [units = [], sessions = [], known = []] = await Promise.all(
+      [UNITS, SESSIONS, KNOWN_NAMES].map((sql) => this.#ask(sql, signal).catch(() => [])),
     );
     const values = Object.fromEntries(
       Object.entries(wanted.settings).filter(([name]) => changed.includes(name)),
@@ -110,7 +117,7 @@ export class PostgresConfigurator implements Configurator {
       pending: changed.filter((name) =>
         atStart.some(([one, context]) => one === name && context === 'postmaster'),
       ),
-      warnings: warningsAbout(values, rules, { units, sessions }),
+      warnings: [...unknownNames(rules, known[0]), ...warningsAbout(values, rules, { units, sessions })],
     };
   }
 

@@ -53,7 +53,8 @@ export const run: Command<'update-setup'> = async (context) => {
     return 0;
   }
   // In a configuration file, this option would confirm every future loss.
-  if ((losses !== '' || reset.affectsClients) && !(config.yes && flags?.has('yes') === true)) await requireYes(context);
+  if ((losses !== '' || reset.affectsClients) && !(config.yes && flags?.has('yes') === true))
+    await requireYes(context);
   try {
     await runSteps(steps, stdout);
   } finally {

@@ -1,14 +1,11 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
 import { describe, it } from 'node:test';
 import { admissionBy, type BouncerClient, type SiteRule } from '../../src/adapters/pgbouncer/hba.js';
 import { unknownNames, type ParsedRule } from '../../src/adapters/postgres/settings/check-rules.js';
 import { unservedRules } from '../../src/cli/operations/unserved-rules.js';
 import { parseAddress } from '../../src/domain/address.js';
 import { md5RolesIn } from '../../src/setup/update/refused-clients.js';
-import { containerNetworks } from '../../src/util/net/container-networks.js';
+import { containerNetworksIn } from '../../src/util/net/container-networks.js';
 import { netmaskOf } from '../../src/util/net/networks.js';
 
 const docker = { address: '172.17.0.0', netmask: '255.255.0.0' };
@@ -68,38 +65,27 @@ describe("the networks of a host's containers", () => {
   const route = (device: string, address: string, netmask: string, gateway = '0.0.0.0'): string =>
     `${[device, hex(address), hex(gateway), 1, 0, 0, 0, hex(netmask), 0, 0, 0].join('\t')}\n`;
 
-  it('are those of its bridges that lead nowhere else, once it listens on one', async (t) => {
-    const root = mkdtempSync(join(tmpdir(), 'pgcm-bridges-'));
-    t.after(() => rmSync(root, { recursive: true }));
-    const put = (path: string, text = ''): void => {
-      mkdirSync(dirname(join(root, path)), { recursive: true });
-      writeFileSync(join(root, path), text);
-    };
-    const ports = {
-      veth: {},
-      card: { device: '' },
-      vxlan: { uevent: 'DEVTYPE=vxlan' },
-      tap: { tun_flags: '' },
-      uplink: {},
-    };
-    for (const [port, files] of Object.entries(ports)) {
-      put(`sys/class/net/br-${port}/brif/${port}`);
-      for (const [name, text] of Object.entries({ uevent: '', iflink: '2', ...files }))
-        put(`sys/class/net/${port}/${name}`, text);
-    }
-    mkdirSync(join(root, 'sys/class/net/docker0/brif'), { recursive: true });
+  it('are those of its bridges that lead nowhere else, once it listens on one', () => {
+    const ports = { veth: 'veth', card: undefined, vxlan: 'vxlan', tap: 'tun', uplink: 'veth' };
+    const links = JSON.stringify([
+      { ifname: 'docker0', linkinfo: { info_kind: 'bridge' } },
+      ...Object.entries(ports).flatMap(([port, kind]) => [
+        { ifname: `br-${port}`, linkinfo: { info_kind: 'bridge' } },
+        { ifname: port, master: `br-${port}`, linkinfo: { info_kind: kind } },
+      ]),
+    ]);
     const routes = [
       route('docker0', docker.address, docker.netmask),
       ...Object.keys(ports).map((port, at) => route(`br-${port}`, `10.${at}.0.0`, '255.255.255.0')),
       route('br-uplink', '0.0.0.0', '0.0.0.0', '10.4.0.254'),
       route('eth0', '10.9.0.0', '255.255.255.0'),
     ];
-    put('proc/net/route', `Iface\n${routes.join('')}`);
-    assert.deepEqual(await containerNetworks(['172.17.0.1'], root), [
+    const table = `Iface\n${routes.join('')}`;
+    assert.deepEqual(containerNetworksIn(table, links, ['172.17.0.1']), [
       docker,
       { address: '10.0.0.0', netmask: '255.255.255.0' },
     ]);
-    assert.deepEqual(await containerNetworks(['10.1.0.1', '10.9.0.1'], root), []);
+    assert.deepEqual(containerNetworksIn(table, links, ['10.1.0.1', '10.9.0.1']), []);
   });
 });
 

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { hostname, networkInterfaces } from 'node:os';
 import { PgcmError } from '../domain/errors.js';
-import { etcdOfHost } from './programs/etcd-binary.js';
+import { etcdOfHost } from './etcd/binary.js';
 import type { System } from './system.js';
 import { localVip } from './programs/virtual-address.js';
 

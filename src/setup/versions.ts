@@ -2,7 +2,7 @@ import { hostname } from 'node:os';
 import { describeFinding } from '../domain/checks/finding.js';
 import { versionProblems, type ProgramVersions, type VersionProblem } from '../domain/checks/versions.js';
 import { PgcmError } from '../domain/errors.js';
-import { etcdOfHost } from './programs/etcd-binary.js';
+import { etcdOfHost } from './etcd/binary.js';
 import { programOf } from './programs/postmaster.js';
 import type { System } from './system.js';
 

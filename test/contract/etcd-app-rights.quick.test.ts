@@ -13,7 +13,7 @@ import type { RecoveryPlan } from '../../src/operations/recovery/plan.js';
 import { appIdentity, reportName } from '../../src/setup/join/app-names.js';
 import { enrolHost } from '../../src/setup/join/enrolment.js';
 import { APP_ROLE, createUsers } from '../../src/setup/programs/etcd.js';
-import { completeAppUsers, confineAppUsers } from '../../src/setup/programs/etcd-users.js';
+import { completeAppUsers, confineAppUsers } from '../../src/setup/etcd/users.js';
 import { FakeLog } from '../fakes/log.js';
 import { forever } from './etcd-support.js';
 import { JoinSite } from './join-site.js';

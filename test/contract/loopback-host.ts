@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import type { Host } from '../../src/setup/host.js';
 import type { InitOptions } from '../../src/setup/init/init-options.js';
 import { places } from '../../src/setup/places.js';
-import { PACKAGED_ETCD } from '../../src/setup/programs/etcd-binary.js';
+import { PACKAGED_ETCD } from '../../src/setup/etcd/binary.js';
 import { System, type Access, type SystemRunOptions } from '../../src/setup/system.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { FakeLog } from '../fakes/log.js';

@@ -6,7 +6,7 @@ import { rulesOfPrimary } from '../../daemons/proxy/rules.js';
 import { readSecrets } from '../../setup/certificates/cluster-secrets.js';
 import { md5Warning } from '../../setup/init/md5-roles.js';
 import { places } from '../../setup/places.js';
-import { etcdUpdateSteps } from '../../setup/programs/etcd-steps.js';
+import { etcdUpdateSteps } from '../../setup/etcd/steps.js';
 import { planOwnRole } from '../../setup/roles/update-role.js';
 import { runSteps } from '../../setup/steps.js';
 import { System } from '../../setup/system.js';

@@ -13,9 +13,9 @@ import {
   UNIT,
   withEtcd,
 } from '../../setup/programs/etcd.js';
-import { chooseFirstEtcd } from '../../setup/programs/etcd-binary.js';
+import { chooseFirstEtcd } from '../../setup/etcd/binary.js';
 import { setOldMemberAside } from '../../setup/programs/etcd-members.js';
-import { restoreAppUsers } from '../../setup/programs/etcd-users.js';
+import { restoreAppUsers } from '../../setup/etcd/users.js';
 import type { Host } from '../../setup/host.js';
 import { places } from '../../setup/places.js';
 import { hostStore, isRemovedApp } from '../../setup/programs/roster.js';

@@ -4,7 +4,7 @@ import { sealStoredSpecs } from '../../adapters/etcd/stores/operations/spec-seal
 import { EtcdCertificateStore } from '../../adapters/etcd/stores/hosts/certificate-store.js';
 import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
 import { scrubHistory, scrubJournal } from '../../adapters/etcd/stores/scrub.js';
-import { completeAppUsers } from '../../setup/programs/etcd-users.js';
+import { completeAppUsers } from '../../setup/etcd/users.js';
 import { repositoryKeys } from '../../setup/certificates/repository-keys.js';
 import { hostStore, readRoster, type EtcdAccess } from '../../setup/programs/roster.js';
 import type { ThisHost } from './this-host.js';

@@ -2,7 +2,7 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { extraEndpoints, pooledEndpoint } from '../../setup/programs/endpoints.js';
 import { LOG_ADVICE, UNIT as ETCD_UNIT } from '../../setup/programs/etcd.js';
-import { awaitsRestart } from '../../setup/programs/etcd-binary.js';
+import { awaitsRestart } from '../../setup/etcd/binary.js';
 import { insist } from '../../setup/steps.js';
 import { UNIT_RESTART, type System } from '../../setup/system.js';
 import { runsReplacedCode } from '../../util/files/mapped-files.js';

@@ -5,7 +5,7 @@ import { EtcdProxyRegistry } from '../../adapters/etcd/stores/cluster/proxy-regi
 import { announceAccessChange } from '../../adapters/etcd/stores/cluster/recovery-records.js';
 import { appIdentity, isNamed, nameIn, reportName } from './app-names.js';
 import { reading } from '../programs/etcd.js';
-import { addAppUser } from '../programs/etcd-users.js';
+import { addAppUser } from '../etcd/users.js';
 import { hostStore, isRemovedApp, readRoster, type EtcdAccess, type Roster } from '../programs/roster.js';
 
 /**

@@ -7,7 +7,7 @@ import { Lease } from '../../adapters/etcd/client/lease.js';
 import { announceAccessChange } from '../../adapters/etcd/stores/cluster/recovery-records.js';
 import { etcdSettings, peerUrl } from './configuration.js';
 import { killEtcd, LOG_ADVICE, silentEndpoints, startEtcd, UNIT, withEtcd } from './etcd.js';
-import { chooseEtcdBeside } from './etcd-upgrade.js';
+import { chooseEtcdBeside } from '../etcd/upgrade.js';
 import type { Host } from '../host.js';
 import type { InitOptions } from '../init/init-options.js';
 import { places, ports } from '../places.js';

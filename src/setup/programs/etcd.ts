@@ -4,7 +4,7 @@ import { createEtcd, type Etcd } from '../../adapters/etcd/client/client.js';
 import { sharedGrants } from '../../adapters/etcd/rights.js';
 import { DATABASE_HOST } from '../certificates/certificates.js';
 import { etcdSettings, peerUrl, type EtcdStart } from './configuration.js';
-import { chooseFirstEtcd } from './etcd-binary.js';
+import { chooseFirstEtcd } from '../etcd/binary.js';
 import type { Host } from '../host.js';
 import type { InitOptions } from '../init/init-options.js';
 import { places } from '../places.js';
@@ -15,7 +15,7 @@ import { keys } from '../../adapters/etcd/stores/keys.js';
 export const UNIT = 'pgcm-etcd';
 export const LOG_ADVICE = `Look at its log: journalctl --unit ${UNIT}`;
 
-/** The etcd role that all application hosts share. Each also has one of its own: see etcd-users.ts. */
+/** The etcd role that all application hosts share. Each also has one of its own: see ../etcd/users.ts. */
 export const APP_ROLE = 'pgcm-app';
 
 /** The poll interval and the timeout for reads from etcd. */

@@ -10,7 +10,7 @@ import { inLanes } from '../../util/tasks/lanes.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
 import { isAppIdentity, isNamed, nameIn, reportName } from '../join/app-names.js';
-import { APP_ROLE, reading } from './etcd.js';
+import { APP_ROLE, reading } from '../programs/etcd.js';
 
 /*
  * The user of an application host reads through the shared role, and writes through a role of its own, which is named

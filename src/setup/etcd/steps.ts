@@ -5,10 +5,10 @@ import { commonNameOf, DATABASE_HOST } from '../certificates/certificates.js';
 import { places } from '../places.js';
 import type { Step } from '../steps.js';
 import type { System } from '../system.js';
-import { hasEtcdSettings } from './etcd-binary.js';
-import { upgradeEtcd } from './etcd-upgrade.js';
-import { confineAppUsers } from './etcd-users.js';
-import { withEtcd } from './etcd.js';
+import { hasEtcdSettings } from './binary.js';
+import { upgradeEtcd } from './upgrade.js';
+import { confineAppUsers } from './users.js';
+import { withEtcd } from '../programs/etcd.js';
 
 export interface EtcdUpdate {
   readonly system: System;

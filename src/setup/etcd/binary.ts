@@ -1,5 +1,6 @@
-import { access, readFile, readlink } from 'node:fs/promises';
+import { access, readlink } from 'node:fs/promises';
 import { numberOf } from '../../domain/checks/versions.js';
+import { readGuarded } from '../../util/files/guarded-paths.js';
 import { places } from '../places.js';
 import type { System } from '../system.js';
 
@@ -55,7 +56,7 @@ export async function etcdOfHost(system: Runner): Promise<EtcdBinary | undefined
 export async function useEtcd(system: System, { path }: EtcdBinary): Promise<void> {
   if (path === OF_SYSTEM) await system.removeFile(IN_USE);
   else if (path !== IN_USE)
-    await system.write(IN_USE, await readFile(path), { owner: 'root:root', mode: 0o755 });
+    await system.write(IN_USE, await readGuarded(path), { owner: 'root:root', mode: 0o755 });
 }
 
 /** For the first member of a new etcd. A host that had a member keeps its version, which the other hosts can join. */

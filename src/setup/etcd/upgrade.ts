@@ -3,8 +3,8 @@ import { hasCode, PgcmError } from '../../domain/errors.js';
 import { EtcdAdmin, type EtcdMember } from '../../adapters/etcd/admin.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import type { InitOptions } from '../init/init-options.js';
-import { etcdBinaries, etcdOfHost, useEtcd } from './etcd-binary.js';
-import { UNIT, withEtcd } from './etcd.js';
+import { etcdBinaries, etcdOfHost, useEtcd } from './binary.js';
+import { UNIT, withEtcd } from '../programs/etcd.js';
 
 /** Which etcd a host may start beside the members that run. */
 

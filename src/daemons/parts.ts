@@ -26,7 +26,6 @@ import { repositoryKeys } from '../setup/certificates/repository-keys.js';
 import { followingRecoveries, installedNotices } from '../operations/recovery/installed.js';
 import type { Notices } from '../operations/recovery/notices.js';
 import { withStoredMembers } from '../operations/recovery/etcd-members.js';
-import { oneLine } from '../domain/one-line.js';
 
 /** Creates the objects that several commands need, such as the etcd client, from pgcm's options. */
 
@@ -133,9 +132,7 @@ export function coordinationStore(
   return new EtcdCoordinationStore(etcd, options, log);
 }
 
-/** @param warnings the standard error of a command that stores secrets */
-export const backupStoreOf = (etcd: Etcd, warnings?: { write(text: string): void }): EtcdBackupStore =>
-  new EtcdBackupStore(etcd, repositoryKeys, (text) => warnings?.write(`Warning: ${oneLine(text)}.\n`));
+export const backupStoreOf = (etcd: Etcd): EtcdBackupStore => new EtcdBackupStore(etcd, repositoryKeys);
 
 /**
  * Loads the TLS files given in the options `api-tls-*` or `etcd-tls-*`. Returns undefined if none of these options is

@@ -76,13 +76,7 @@ describe('jobs', () => {
 describe("the repository's keys", () => {
   const [older, newer] = [randomBytes(32), randomBytes(32)];
   const repository = { id: 'r1', options: { 's3-key-secret': 'very-secret' }, authority: '' };
-  const warnings: string[] = [];
-  const store = (...own: Buffer[]): EtcdBackupStore =>
-    new EtcdBackupStore(
-      etcd,
-      () => Promise.resolve(own),
-      (text) => warnings.push(text),
-    );
+  const store = (...own: Buffer[]): EtcdBackupStore => new EtcdBackupStore(etcd, () => Promise.resolve(own));
   const stored = async (id = 'r1'): Promise<string> => String(await servers.get(keys.repositories + id));
   const reports = (name: string, ...own: Buffer[]): Promise<void> =>
     new EtcdHostReports(etcd).put(
@@ -103,12 +97,11 @@ describe("the repository's keys", () => {
       );
   });
 
-  it('stay readable for a member of an earlier release', async () => {
+  it('are encrypted although a member has yet to report its keys', async () => {
     await reports('a', older);
     await store(older).putRepository(repository, forever);
-    await store(older).sealRepositories(forever);
-    assert.deepEqual(JSON.parse(await stored()), { ...repository, format: 1 });
-    assert.match(warnings.splice(0).join(), /as plain text .* not reported by b\. /);
+    assert.doesNotMatch(await stored(), /very-secret/);
+    assert.deepEqual(await store(older).repository('r1', forever), repository);
   });
 
   it('have a format of their own with a key file, encrypted or not', async () => {
@@ -123,11 +116,12 @@ describe("the repository's keys", () => {
     await store().keepOnly(['r1'], forever);
   });
 
-  it('are encrypted once every member has the key', async () => {
+  it('are encrypted later if an earlier release has stored them as plain text', async () => {
+    await store().putRepository(repository, forever);
+    assert.deepEqual(JSON.parse(await stored()), { ...repository, format: 1 });
     await reports('b', older);
     await store(older).sealRepositories(forever);
     await store(older).putRepository({ ...repository, id: 'r2' }, forever);
-    assert.deepEqual(warnings, []);
     for (const id of ['r1', 'r2']) {
       assert.doesNotMatch(await stored(id), /very-secret/);
       assert.match(await stored(id), /"format":2/);

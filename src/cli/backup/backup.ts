@@ -81,7 +81,7 @@ const NEED_LOCATION = [
 async function setup(given: Given): Promise<number> {
   const { context, etcd, spec, words } = given;
   const { config, log, signal, stdout } = context;
-  const store = backupStoreOf(etcd, context.stderr);
+  const store = backupStoreOf(etcd);
   const location = words[0] === undefined ? policyOf(spec).location : plainLocation(words[0]);
   const schedule = scheduleOf(config, spec.backup, new Date());
   const before =

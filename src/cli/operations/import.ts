@@ -58,7 +58,7 @@ async function act(context: CommandContext<'import'>, opened: Opened, action: Im
   const warn = (text: string): void => stderr.write(`Note: ${text}.\n`);
   const access = await readAccess({ uri, databases, warn, passwordsFile: config['passwords-file'] }, signal);
   const target = importKeys.access + randomBytes(4).toString('hex');
-  await putAccess(backupStoreOf(opened.etcd, stderr), target, access, signal);
+  await putAccess(backupStoreOf(opened.etcd), target, access, signal);
   const printsScript = wish.wantsScript && !config.json;
   const status = await request(printsScript ? { ...context, stdout: stderr } : context, opened, {
     ...wish,

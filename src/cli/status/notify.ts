@@ -38,7 +38,7 @@ export const run: Command<'notify'> = async (context) => {
       'an application host may not know the URL. Run pgcm notify on a database host',
     );
   const etcd = await openEtcd(config, log);
-  const store = new EtcdNotifyStore(etcd, backupStoreOf(etcd, context.stderr));
+  const store = new EtcdNotifyStore(etcd, backupStoreOf(etcd));
   try {
     const state = await store.read(signal);
     if (action === 'setup') {

@@ -26,28 +26,16 @@ export type RepositoryKeys = () => Promise<readonly Buffer[]>;
 export class EtcdBackupStore implements BackupStore {
   readonly #etcd: Etcd;
   readonly #keys: RepositoryKeys;
-  readonly #warn: ((text: string) => void) | undefined;
 
-  /** @param warn told if this host has a key, and must store a record as plain text all the same */
-  constructor(
-    etcd: Etcd,
-    ownKeys: RepositoryKeys = () => Promise.resolve([]),
-    warn?: (text: string) => void,
-  ) {
-    this.#warn = warn;
+  constructor(etcd: Etcd, ownKeys: RepositoryKeys = () => Promise.resolve([])) {
     this.#etcd = etcd;
     this.#keys = ownKeys;
   }
 
   async putRepository(repository: Repository, signal: AbortSignal): Promise<void> {
-    const { key, lacking } = await this.#commonKey(signal);
+    // A member that has yet to report its keys has this host's newest, because it comes from the CA.
+    const key = (await this.#commonKey(signal)).key ?? (await this.#keys())[0];
     await this.#put(keys.repositories + repository.id, repositoryRecord, sealedWith(key, repository), signal);
-    if (key !== undefined || lacking.length === 0) return;
-    this.#warn?.(
-      `etcd has these secrets as plain text for now, because the key that encrypts them is not reported by ${lacking.join(', ')}. ` +
-        'Update pgcm there if it is older, and run there: systemctl start pgcm-upkeep. pgcm then encrypts them. ' +
-        'Backups of etcd from the meantime keep the plain text',
-    );
   }
 
   async repository(id: string, signal: AbortSignal): Promise<Repository> {

@@ -9,7 +9,7 @@ import { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
 import { newKey, selfSigned } from '../../src/setup/certificates/certificates.js';
 import { admissionBy, parseSiteRules } from '../../src/adapters/pgbouncer/hba.js';
 import { openLines, rulesWithRequiredTls, withRequiredTls } from '../../src/setup/programs/required-tls.js';
-import { CREATE_RULES_FUNCTION, SITE_RULES } from '../../src/setup/takeover/client-rules.js';
+import { CREATE_RULES_FUNCTION, SITE_RULES } from '../../src/adapters/postgres/roles/rules-function.js';
 import {
   PLAIN_CLIENTS,
   refusedByBouncer,

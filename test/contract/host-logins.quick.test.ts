@@ -2,6 +2,8 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { EtcdLoginStore, hostLogin } from '../../src/adapters/etcd/stores/hosts/login-store.js';
 import { loginKeys } from '../../src/adapters/etcd/stores/keys.js';
+import { EtcdBackupStore } from '../../src/adapters/etcd/stores/operations/backup-store.js';
+import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import type { HostLogin } from '../../src/domain/cluster/host-logins.js';
 import { copyKeys } from '../../src/operations/recovery/etcd-copy.js';
 import { newKey, publicKeyOf } from '../../src/setup/certificates/certificates.js';
@@ -97,7 +99,7 @@ describe("the records of the hosts' roles, with the join service and a real etcd
     assert.equal((await stored()).isSharedClosed, true);
   });
 
-  it('an earlier release joins only as a database host, and only while the shared login works', async () => {
+  it('an earlier release joins only as a database host, and only while the shared login works and no setting is encrypted', async () => {
     await assert.rejects(joinApp('old', undefined, newKey(), {}), /Update pgcm on old/);
     const [{ id, secret }, ca] = [await site.newToken('database'), site.authority.cert];
     const joinAs = (name: string) => {
@@ -106,6 +108,10 @@ describe("the records of the hosts' roles, with the join service and a real etcd
       return ask({ host, path: '/join' }, request, databaseAnswer, { ca }, forever);
     };
     await joinAs('pg02');
+    const store = new EtcdBackupStore(site.etcd, () => Promise.resolve([Buffer.alloc(32)]));
+    await store.putFirstSpec({ ...EMPTY_SPEC, settings: { archive_command: 'push %p' } }, forever);
+    await assert.rejects(joinAs('pg03'), /Update pgcm on pg03/);
+    await store.putFirstSpec(EMPTY_SPEC, forever);
     await wish(await joinApp('app1'), { hash, state: 'own' });
     await assert.rejects(joinAs('pg03'), /Update pgcm on pg03/);
   });

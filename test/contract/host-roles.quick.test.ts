@@ -109,6 +109,13 @@ describe("the hosts' own roles in PostgreSQL", () => {
   });
   after(() => server.stop());
 
+  it('get the access rules again after a restore to a time before the cluster was closed', async () => {
+    await run('DROP FUNCTION pgcm.client_rules()');
+    await keep([one, two]);
+    const { rows } = await (await logIn(one)).query<{ rules: string }>('SELECT pgcm.client_rules() AS rules');
+    assert.match(rows[0]?.rules ?? '', /scram-sha-256/);
+  });
+
   it('a host gets the ordinary roles, or exactly those on its list', async () => {
     assert.deepEqual(await served(one), ['app', 'shop', 'watcher']);
     assert.deepEqual(await served(two), ['migrator', 'shop']);

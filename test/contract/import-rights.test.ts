@@ -8,6 +8,7 @@ becomeServerUser();
 
 const SCHEMA = `
   CREATE ROLE reader; CREATE ROLE leaver LOGIN IN ROLE pg_write_all_data; CREATE ROLE dropped LOGIN IN ROLE reader;
+  CREATE ROLE pgcm_host_old_0123456789abcdef LOGIN;
   CREATE ROLE staff SUPERUSER LOGIN; CREATE DATABASE staff; REVOKE CONNECT ON DATABASE staff FROM PUBLIC; CREATE EXTENSION tablefunc;
   SET ROLE app; CREATE EXTENSION unaccent; CREATE EXTENSION pg_trgm VERSION '1.5';
   CREATE TABLE "With ""key" (id int NOT NULL UNIQUE, j json); CREATE TABLE keyless (n int); CREATE UNLOGGED TABLE scratch (id serial PRIMARY KEY);
@@ -56,6 +57,17 @@ describe('what the roles can do after an import', () => {
     pair.psql(pair.script, 'postgres', 'postgres');
     assert.match(await pair.run('copy'), /^done/);
     pair.assertEqualDumps();
+  });
+
+  it("leaves the roles of the source's hosts there, and names the roles that PgBouncer would refuse", async () => {
+    const hosts = `SELECT count(*) FROM pg_roles WHERE rolname ~ '^pgcm_host_'`;
+    assert.equal(await pair.ask('cluster', hosts, 'postgres'), '0');
+    const filter = `CREATE SCHEMA IF NOT EXISTS pgcm; CREATE FUNCTION pgcm.served_clients() RETURNS int RETURN 1`;
+    await pair.ask('cluster', filter, 'postgres');
+    assert.match(
+      await pair.run('check'),
+      /PgBouncer refuses them until you name them: leaver\b.*pgcm roles HOST/,
+    );
   });
 
   it('includes what a role of the cluster had before the import', async () => {

@@ -104,6 +104,12 @@ describe('the passwords of a kit, in restored data', () => {
   });
   after(() => server.stop());
 
+  it('come with the command that lets a host serve the privileged roles again', async (test) => {
+    await ask('CREATE ROLE "the migrator" LOGIN CREATEROLE');
+    test.after(() => ask('DROP ROLE "the migrator"'));
+    assert.match((await init()).notes.join(), /run: pgcm roles HOST '\*' 'the migrator'$/);
+  });
+
   it('stay if they are current', async () => {
     assert.deepEqual(await init(), { notes: [] });
     assert.deepEqual([await admitted(ofKit()), await inFiles()], [ROLES, ofKit()]);

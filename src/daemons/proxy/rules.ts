@@ -7,7 +7,7 @@ import { bouncerRules, parseSiteRules, type SiteRule } from '../../adapters/pgbo
 import { textOf, withConnection, type Session } from '../../adapters/postgres/client/connection.js';
 import { writeConfigFile } from '../../adapters/templates/replace-file.js';
 import { surroundingsOf } from '../../setup/programs/bouncer-rules.js';
-import { HAS_RULES_FUNCTION } from '../../setup/takeover/client-rules.js';
+import { HAS_RULES_FUNCTION } from '../../adapters/postgres/roles/rules-function.js';
 import { postgresTls, routeStore } from '../parts.js';
 
 /** Copies the rules of the primary's pg_hba.conf to PgBouncer's auth_hba_file. */

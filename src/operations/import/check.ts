@@ -1,3 +1,4 @@
+import { PRIVILEGED_CLIENTS } from '../../adapters/postgres/roles/served-clients.js';
 import { describeError } from '../../domain/errors.js';
 import {
   IMPORTED_NAME,
@@ -158,6 +159,15 @@ async function checkRoles(task: ImportTask, { databases, obstacles, notes }: Imp
     'Add them to --passwords-file',
     'Give the applications ordinary roles, and the import one of its own',
   ];
+  // Only a cluster from pgcm init keeps lists of the roles that its hosts serve.
+  if (await task.cluster.has('postgres', `pg_proc WHERE oid = to_regprocedure('pgcm.served_clients()')`))
+    notes.push(
+      ...about(
+        (await source.list(first, PRIVILEGED_CLIENTS)).filter((name) => ordinary.includes(name)),
+        'these roles are privileged, so PgBouncer refuses them until you name them',
+        "After the copy, run for each host that needs one: pgcm roles HOST '*' ROLE",
+      ),
+    );
   const special = (names: readonly string[]): readonly string[] =>
     names.filter((name) => !ordinary.includes(name));
   obstacles.push(

@@ -10,6 +10,7 @@ import {
 import { places } from '../places.js';
 import { writePasswordFiles } from '../programs/database-host.js';
 import { PROTECT_PASSWORDS, psqlCommand, sql } from '../programs/postgres.js';
+import { privilegedNotes } from '../roles/left-out.js';
 import type { System } from '../system.js';
 import type { FromBackup } from './init-options.js';
 import { isFromBackup, readInheritance } from './restored.js';
@@ -64,7 +65,7 @@ export interface PasswordNews {
   readonly login?: string;
 }
 
-/** What the administrator must know about the passwords of a cluster that has come from a backup. */
+/** What the administrator must know about the logins to a cluster that has come from a backup. */
 export async function passwordNews(
   system: System,
   backup: Pick<FromBackup, 'secrets' | 'isClone' | 'endsEarly'> | undefined,
@@ -75,7 +76,7 @@ export async function passwordNews(
   const ofKit = (backup?.isClone === false ? backup.secrets?.passwords : undefined) ?? passwords;
   const renewed = ofKit.standby === passwords.standby ? [] : [standbyUserOf(secrets)];
   const saveKit = `These roles have new passwords, because those in the kit may have been replaced: ${renewed.join(', ')}. Save a new kit: pgcm backup kit > pgcm-kit.json`;
-  const notes = renewed.length === 0 ? [] : [saveKit];
+  const notes = [...(renewed.length === 0 ? [] : [saveKit]), ...(await privilegedNotes(system, place))];
   const keepsAny = backup?.isClone === false && renewed.length === 0 && backup.secrets !== undefined;
   if (keepsAny && backup.endsEarly && (await readInheritance(system)).hashes === undefined)
     notes.push(

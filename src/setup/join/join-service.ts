@@ -27,6 +27,8 @@ import { howToUpdate, IF_APT_LACKS_POSTGRES, numberOf } from '../../domain/check
 import { EtcdCoordinationStore } from '../../adapters/etcd/stores/cluster/coordination-store.js';
 import { reading } from '../programs/etcd.js';
 import { jobInWay, jobsIn } from '../../domain/operations/jobs.js';
+import { operationKeys } from '../../adapters/etcd/stores/keys.js';
+import { SEALED } from '../../domain/operations/spec-secrets.js';
 import { EtcdLoginStore } from '../../adapters/etcd/stores/hosts/login-store.js';
 import { isServed } from '../../domain/cluster/host-logins.js';
 import { grantWish, setServed, type LoginOwner, type LoginWish } from '../roles/logins.js';
@@ -174,13 +176,15 @@ async function requireOwnRole(
   signal: AbortSignal,
 ): Promise<void> {
   if (request.takesOwnRole === true) return;
-  const mayShare =
-    request.kind === 'database' &&
-    (request.isWitness === true || !(await new EtcdLoginStore(etcd).isSharedClosed(signal)));
-  if (mayShare) return;
+  if (request.kind === 'database') {
+    if (request.isWitness === true) return;
+    // That release would also write an encrypted value into PostgreSQL's files as it is.
+    const hasSealed = (await etcd.get(operationKeys.spec, signal)).kv?.value.includes(SEALED) === true;
+    if (!hasSealed && !(await new EtcdLoginStore(etcd).isSharedClosed(signal))) return;
+  }
   throw new PgcmError(
     'refused',
-    `${request.name} cannot join, because its release of pgcm cannot log in to PostgreSQL with a role of its own. Update pgcm on ${request.name}`,
+    `${request.name} cannot join, because its release of pgcm cannot log in to PostgreSQL with a role of its own, or read encrypted settings. Update pgcm on ${request.name}`,
   );
 }
 

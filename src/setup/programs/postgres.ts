@@ -19,7 +19,7 @@ import { installedPostgres } from '../host.js';
 import { places } from '../places.js';
 import { editAsPostgres } from './postgres-files.js';
 import { insist } from '../steps.js';
-import { CREATE_RULES_FUNCTION } from '../takeover/client-rules.js';
+import { CREATE_RULES_FUNCTION } from '../../adapters/postgres/roles/rules-function.js';
 import { worldReadable, onlyPostgres, shellWord, type System } from '../system.js';
 import { serverEffort } from './postmaster.js';
 import { adviceForKept } from '../../domain/replication/lost-wal.js';

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { isServed, type HostLogin } from '../../domain/cluster/host-logins.js';
-import { PRIVILEGED_ROLES } from '../../adapters/postgres/roles/served-clients.js';
+import { oneLine } from '../../domain/one-line.js';
+import { PRIVILEGED_CLIENTS, PRIVILEGED_ROLES } from '../../adapters/postgres/roles/served-clients.js';
 import { isTrustedOwner } from '../../domain/routing/session-settings.js';
 import { sql, type Local } from '../programs/postgres.js';
 import { shellWord, type System } from '../system.js';
@@ -38,6 +39,17 @@ export async function readRoleFacts(system: System, server: Local): Promise<read
     (await sql(system, server, isTrusted)) === 't' ? 'SELECT name::text FROM pgcm.clients()' : 'NULL';
   const text = await sql(system, server, `SET client_encoding = 'UTF8'; ${facts(listed)}`);
   return z.array(roleFacts).parse(JSON.parse(text));
+}
+
+/** For data that comes to a new cluster, whose hosts have no lists yet. Empty if it has no privileged role. */
+export async function privilegedNotes(system: System, server: Local): Promise<readonly string[]> {
+  const query = `SET client_encoding = 'UTF8'; SELECT to_json(ARRAY(${PRIVILEGED_CLIENTS}))`;
+  const names = z.array(z.string()).parse(JSON.parse(await sql(system, server, query)));
+  if (names.length === 0) return [];
+  const command = oneLine(['pgcm', 'roles', 'HOST', '*', ...names].map(shellWord).join(' '));
+  return [
+    `PgBouncer refuses privileged roles until you name them. For each host that needs them, run: ${command}`,
+  ];
 }
 
 export const commandToServe = (login: HostLogin, roles: readonly string[]): string =>

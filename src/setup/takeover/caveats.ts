@@ -12,7 +12,8 @@ import type { Host } from '../host.js';
 import { places } from '../places.js';
 import { psqlCommand, sql } from '../programs/postgres.js';
 import { shellWord, type System } from '../system.js';
-import { SITE_RULES } from './client-rules.js';
+import { SITE_RULES } from '../../adapters/postgres/roles/rules-function.js';
+import { privilegedNotes } from '../roles/left-out.js';
 import { itemsOf, type Existing } from './inspect.js';
 import { shutOutNames } from './reserved-names.js';
 
@@ -21,6 +22,7 @@ export async function describeCaveats(system: System, existing: Existing, host: 
   const rules = parseSiteRules(await sql(system, existing.place, SITE_RULES));
   const caveats = [
     ...(await refusedRoles(system, existing, rules, host)),
+    ...(await privilegedNotes(system, existing.place)),
     ...(await shutOutNames(system, existing)),
     ...uncheckedRules(rules),
     ...restarts(existing),

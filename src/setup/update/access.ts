@@ -17,8 +17,8 @@ import {
   CREATE_RULES_FUNCTION,
   HAS_RULES_FUNCTION,
   SITE_RULES,
-  withClientRules,
-} from '../takeover/client-rules.js';
+} from '../../adapters/postgres/roles/rules-function.js';
+import { withClientRules } from '../takeover/client-rules.js';
 import { keepCopy } from '../takeover/copies.js';
 import type { UpdatePlan } from './plan.js';
 import {

@@ -9,6 +9,7 @@ import { describeError } from '../../../domain/errors.js';
 import { textOf, type Row, type Session } from '../client/connection.js';
 import { quoteText } from '../settings/settings.js';
 import { edit } from '../settings/spec-files.js';
+import { CREATE_RULES_FUNCTION } from './rules-function.js';
 import { SERVED_CLIENTS } from './served-clients.js';
 
 /** Each proxy asks the primary every second. Its role cannot turn the log off by itself. A write would still be logged. */
@@ -36,6 +37,7 @@ const SERVER = `
     (SELECT rolcanlogin FROM pg_authid WHERE rolname = '${PROXY_ROLE}') AS has_shared_login,
     (SELECT rolpassword IS NOT NULL FROM pg_authid WHERE rolname = '${PROXY_ROLE}') AS has_shared_password,
     has_function_privilege(to_regrole('${PROXY_ROLE}'), to_regprocedure('pgcm.clients()'), 'EXECUTE') AS is_unfiltered,
+    to_regprocedure('pgcm.client_rules()') IS NOT NULL AS offers_rules,
     (SELECT prosrc = ${quoteText(SERVED_CLIENTS)} AND has_function_privilege(to_regrole('${PROXY_ROLE}'), oid, 'EXECUTE')
      FROM pg_proc WHERE oid = to_regprocedure('pgcm.served_clients()')) AS has_filter`;
 
@@ -126,6 +128,7 @@ export async function keepHostRoles(
 function ofGroup(server: Row, { isSharedClosed }: HostLogins): readonly RoleChange[] {
   const isShared = server['has_shared_login'] === true;
   const closing = { what: `end the shared login ${PROXY_ROLE}`, sql: shutOut(PROXY_ROLE) };
+  const offering = { what: 'create pgcm.client_rules()', sql: CREATE_RULES_FUNCTION };
   const hiding = {
     what: 'keep the hosts from calling pgcm.clients() without the filter',
     sql: `REVOKE ALL ON FUNCTION pgcm.clients() FROM PUBLIC, ${PROXY_ROLE}`,
@@ -134,6 +137,8 @@ function ofGroup(server: Row, { isSharedClosed }: HostLogins): readonly RoleChan
     ...(server['has_filter'] === true ? [] : [{ what: 'create pgcm.served_clients()', sql: CREATE_FILTER }]),
     ...((isSharedClosed || !isShared) && server['is_unfiltered'] === true ? [hiding] : []),
     ...(isSharedClosed && (isShared || server['has_shared_password'] === true) ? [closing] : []),
+    // A restore can go back to a time before the cluster was closed. Each PgBouncer would then keep its rules for ever.
+    ...(isSharedClosed && server['offers_rules'] !== true ? [offering] : []),
   ];
 }
 

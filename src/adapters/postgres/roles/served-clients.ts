@@ -34,3 +34,8 @@ export const SERVED_CLIENTS = `
       WHERE c.name::text COLLATE "C" !~ '${HOST_ROLE.source}|^${PROXY_ROLE}$'
         AND (c.name::text <> '${ORDINARY}' AND list ? c.name::text OR p.name IS NULL AND list ? '${ORDINARY}');
   END`;
+
+/** The names of the roles that a host would serve, if they were not privileged. */
+export const PRIVILEGED_CLIENTS = `
+  SELECT name FROM (${PRIVILEGED_ROLES}) AS privileged JOIN pg_roles ON rolname = name
+  WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication AND rolname !~ '^pgcm' ORDER BY 1`;

@@ -4,7 +4,7 @@ import type { ImportSide } from '../../../domain/operations/import.js';
 import type { ImportTask } from '../task.js';
 import { privilegedOwners } from '../confinement/exposure.js';
 import { equipWorker, leaveRoles } from '../confinement/worker.js';
-import { clusterRoles } from './roles.js';
+import { clusterRoles, IS_SITE_ROLE } from './roles.js';
 import type { ImportServer } from '../servers.js';
 import { OWN, rejectionOf, restoring } from '../servers.js';
 
@@ -32,7 +32,7 @@ export async function compareRights(
   const fromSource = new Set(seen.map(({ statement }) => statement));
   // A role that the source has dropped since the copy has no rights there.
   const names = [
-    ...(await source.list(database, `SELECT rolname FROM pg_roles WHERE rolname !~ '^pg_'`)),
+    ...(await source.list(database, `SELECT rolname FROM pg_roles WHERE ${IS_SITE_ROLE}`)),
     ...seen.map(({ role }) => role),
   ];
   const scope = {

@@ -1,3 +1,4 @@
+import { HOST_ROLE } from '../../../domain/cluster/host-logins.js';
 import type { ImportServer } from '../servers.js';
 import { ident, literal, OWN, WORKER } from '../servers.js';
 import type { ImportTask } from '../task.js';
@@ -12,8 +13,11 @@ export interface ImportedRole {
   readonly hasOtherHash: boolean;
 }
 
+/** If pgcm runs the source too, the roles of its hosts stay there. */
+export const IS_SITE_ROLE = `rolname !~ '^pg_|${HOST_ROLE.source}'`;
+
 const ROLES = `SELECT rolname AS name, rolcanlogin AND rolname <> current_user AS "canLogin", rolsuper AS "isSuperuser"
-  FROM pg_roles WHERE rolname !~ '^pg_' ORDER BY 1`;
+  FROM pg_roles WHERE ${IS_SITE_ROLE} ORDER BY 1`;
 
 const EXISTING = `
   SELECT rolname AS name, rolpassword AS hash, rolsuper OR rolreplication OR rolname ~ '^pgcm' AS "isReserved",

@@ -6,6 +6,7 @@ import type { Etcd } from '../../client/client.js';
 import type { KeyValue } from '../../client/kv.js';
 import { commonKey } from '../hosts/common-key.js';
 import { journalKeys, operationKeys } from '../keys.js';
+import { fieldsOf } from '../stored-record.js';
 import { clusterSpec, specVersion } from './operation-records.js';
 
 /** Encrypts the values of a spec that can hold a secret. `keys` are those of this host, the newest first. */
@@ -52,9 +53,10 @@ export async function sealStoredSpecs(
   signal: AbortSignal,
 ): Promise<void> {
   const { key } = await commonKey(etcd, keys, signal, textKey);
-  const running = await etcd.read({ prefix: operationKeys.operations, keysOnly: true }, signal);
+  const { kvs: operations } = await etcd.getPrefix(operationKeys.operations, signal);
   // An operation compares its proposal with the spec.
-  if (key === undefined || running.kvs.length > 0) return;
+  if (key === undefined || operations.some(({ value }) => fieldsOf(value)?.['proposal'] !== undefined))
+    return;
   // A value with a newer key keeps it.
   const older = keys.slice(keys.indexOf(key));
   const sealed = (spec: Spec): Spec => sealedSpec(openedSpec(spec, older), key);

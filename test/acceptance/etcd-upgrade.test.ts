@@ -82,7 +82,7 @@ describe("a cluster on Debian's etcd gets the one in pgcm's package", () => {
     const [major = 0, minor = 0, patch = 0] = packaged.split('.').map(Number);
     const install = async (version: string): Promise<string> => {
       const input = `#!/bin/sh\necho 'etcd Version: ${version}'\n`;
-      await hosts.check('pg02', `rm ${PACKAGED} && install /dev/stdin ${PACKAGED}`, { input });
+      await hosts.check('pg02', `rm ${PACKAGED} && cat >${PACKAGED} && chmod +x ${PACKAGED}`, { input });
       await hosts.check('pg02', '/var/lib/dpkg/info/pgcm.postinst configure ""');
       return etcdVersion(hosts, 'pg02', inUse);
     };

@@ -7,9 +7,13 @@ import { askClients } from '../../src/adapters/postgres/client/clients.js';
 import type { Session } from '../../src/adapters/postgres/client/connection.js';
 import { DISOWN_HOST_ROLES, keepHostRoles } from '../../src/adapters/postgres/roles/host-roles.js';
 import type { HostLogin } from '../../src/domain/cluster/host-logins.js';
-import { newSecrets, type ClusterSecrets } from '../../src/setup/certificates/cluster-secrets.js';
+import {
+  newSecrets,
+  writeSecrets,
+  type ClusterSecrets,
+} from '../../src/setup/certificates/cluster-secrets.js';
 import { createRoles, sql } from '../../src/setup/programs/postgres.js';
-import { readRoleFacts, whyLeftOut } from '../../src/setup/roles/left-out.js';
+import { readRoleFacts, unservable, whyLeftOut } from '../../src/setup/roles/left-out.js';
 import { hashOfPassword } from '../../src/setup/roles/own-role.js';
 import { eventually } from '../support/eventually.js';
 import { clientOf } from './postgres-client.js';
@@ -108,6 +112,14 @@ describe("the hosts' own roles in PostgreSQL", () => {
     clients = [];
   });
   after(() => server.stop());
+
+  it("are checked against a token's list", async () => {
+    await writeSecrets(system, secrets);
+    assert.deepEqual(await unservable(system, ['*', 'shop', 'migrator', 'shopp', 'boss']), [
+      'no host can serve shopp: no such role can log in',
+      'no host can serve boss: it has SUPERUSER or REPLICATION. Connect to PostgreSQL directly',
+    ]);
+  });
 
   it('get the access rules again after a restore to a time before the cluster was closed', async () => {
     await run('DROP FUNCTION pgcm.client_rules()');

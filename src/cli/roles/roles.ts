@@ -38,7 +38,7 @@ export const run: Command<'roles'> = async ({ config, words = [], signal, stdout
     const login = logins.find((one) => isLoginOf(one, name));
     if (login === undefined) {
       const known = logins.map(hostNameOf).sort().join(', ');
-      throw new PgcmError('refused', `there is no host ${name}. These hosts have a PgBouncer: ${known}`);
+      throw new PgcmError('usage', `there is no host ${name}. These hosts have a PgBouncer: ${known}`);
     }
     const facts = await readRoleFacts(system, secrets.place);
     if (serves.length === 0) {
@@ -51,7 +51,7 @@ export const run: Command<'roles'> = async ({ config, words = [], signal, stdout
     );
     if (unknown.length > 0)
       throw new PgcmError(
-        'refused',
+        'usage',
         `no role that can log in has the name ${unknown.join(', ')}, so the list of ${name} stays. Separate roles with blanks, and quote '*'`,
       );
     await setServed(access, login, serves, signal);
@@ -90,5 +90,5 @@ function describe(login: HostLogin, facts: readonly RoleFacts[]): string {
     return why === undefined ? [] : [`  ${oneLine(`${role.name}: ${why}`)}\n`];
   });
   const start = login.state === 'shared' ? `After pgcm update-setup has run there, ${name}` : name;
-  return `${start} serves ${listOf(login)}.${leftOut.length > 0 ? ' It leaves out:' : ''}\n${leftOut.join('')}`;
+  return `${start} has this list: ${listOf(login)}.${leftOut.length > 0 ? ' It leaves out:' : ''}\n${leftOut.join('')}`;
 }

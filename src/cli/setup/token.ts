@@ -1,5 +1,7 @@
 import { getuid } from 'node:process';
 import { PgcmError } from '../../domain/errors.js';
+import { oneLine } from '../../domain/one-line.js';
+import { unservable } from '../../setup/roles/left-out.js';
 import { followVersion } from '../../setup/follow-version.js';
 import { readAuthority } from '../../setup/certificates/identity.js';
 import { places } from '../../setup/places.js';
@@ -24,6 +26,8 @@ export const run: Command<'token'> = async (context) => {
   if (getuid?.() === 0) {
     const { address } = await thisHost(config);
     await followVersion(system);
+    for (const why of await unservable(system, serves ?? []))
+      context.stderr.write(`Warning: ${oneLine(why)}.\n`);
     const invitation = await invite(
       { kind, via: address, hosts },
       (flags) => newToken(system, [...flags, ...(serves ?? []).map((role) => `--roles=${role}`)]),

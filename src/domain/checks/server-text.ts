@@ -3,7 +3,7 @@
  * text where it arrives, unless it is known to quote only names. Only database hosts get to see a marked text.
  */
 
-export const HIDDEN_TEXT = "(hidden because it may quote data: see PostgreSQL's log)";
+export const HIDDEN_TEXT = '(hidden because it may quote data: a database host shows or logs it)';
 
 /** A text that was cut short lacks the closing mark. */
 const MARKED = /‹([^›]*)›?/g;

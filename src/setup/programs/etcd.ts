@@ -79,6 +79,8 @@ export async function startEtcd(
   untilStarted: () => Promise<void>,
 ): Promise<void> {
   try {
+    // A purge of Debian's etcd deletes the user that this unit runs as, unless the unit is running.
+    await system.succeeds('systemd-sysusers', ['pgcm.conf']);
     if (isNew) await system.write(places.etcdIsNew, '', worldReadable);
     await system.enable(UNIT);
     await untilStarted();

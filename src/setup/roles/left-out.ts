@@ -1,8 +1,9 @@
 import { z } from 'zod';
-import { isServed, type HostLogin } from '../../domain/cluster/host-logins.js';
+import { isServed, ORDINARY, type HostLogin } from '../../domain/cluster/host-logins.js';
 import { oneLine } from '../../domain/one-line.js';
 import { PRIVILEGED_CLIENTS, PRIVILEGED_ROLES } from '../../adapters/postgres/roles/served-clients.js';
 import { isTrustedOwner } from '../../domain/routing/session-settings.js';
+import { readSecrets } from '../certificates/cluster-secrets.js';
 import { sql, type Local } from '../programs/postgres.js';
 import { shellWord, type System } from '../system.js';
 import { hostNameOf } from './logins.js';
@@ -50,6 +51,18 @@ export async function privilegedNotes(system: System, server: Local): Promise<re
   return [
     `PgBouncer refuses privileged roles until you name them. For each host that needs them, run: ${command}`,
   ];
+}
+
+/** Why a host could not serve these roles today. The list may name a role that is yet to be created. */
+export async function unservable(system: System, serves: readonly string[]): Promise<readonly string[]> {
+  const place = serves.length === 0 ? undefined : (await readSecrets(system))?.place;
+  // A token must not depend on the PostgreSQL of this host.
+  const known = place && (await readRoleFacts(system, place).catch(() => undefined));
+  if (known === undefined) return [];
+  return serves.flatMap((role) => {
+    const { obstacle } = known.find(({ name }) => name === role) ?? { obstacle: 'no such role can log in' };
+    return role === ORDINARY || obstacle === null ? [] : `no host can serve ${role}: ${obstacle}`;
+  });
 }
 
 export const commandToServe = (login: HostLogin, roles: readonly string[]): string =>

@@ -15,6 +15,7 @@ import {
 } from './checkout.mjs';
 import { Problem } from './problem.mjs';
 import { say, timed } from './say.mjs';
+import { isUnworded, setUnworded } from './unworded.mjs';
 
 const sources = ['src', 'scripts', 'playground', 'bench', 'demo', 'test'];
 
@@ -66,7 +67,7 @@ function build(loud) {
     ...typescript,
     ...ofBrowser,
   ];
-  const wanted = hashOf(inputs, process.version);
+  const wanted = hashOf(inputs, process.version + (isUnworded ? ' unworded' : ''));
   if (stampIs(stamp, wanted)) {
     if (loud) say('build: unchanged');
     return;
@@ -85,6 +86,7 @@ function build(loud) {
       if (status !== 0) throw new Problem(`the code does not compile: tsc exited with status ${status}`);
     }
     removeStale(typescript);
+    setUnworded(isUnworded);
     const bundled = node([inRepository('scripts', 'lib', 'bundle.mjs')]);
     if (bundled !== 0)
       throw new Problem(`the code could not be bundled: rolldown exited with status ${bundled}`);

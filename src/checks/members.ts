@@ -15,7 +15,7 @@ import {
   type Facts,
 } from './observe.js';
 import type { Milliseconds } from '../domain/time.js';
-import { roundedSize } from '../util/text/sizes.js';
+import { roundedSize } from '../domain/sizes.js';
 import { finding, type Finding } from '../domain/checks/finding.js';
 
 export interface MemberStatus {

@@ -1,6 +1,6 @@
 import type { Slot } from '../domain/checks/checkup.js';
 import { finding, type Finding } from '../domain/checks/finding.js';
-import { roundedSize } from '../util/text/sizes.js';
+import { roundedSize } from '../domain/sizes.js';
 import { causeOn, ownerOf } from './horizon.js';
 import type { NodeFacts } from './node-facts.js';
 import { checkupOf, primaryNode, reportOf, valueOf, type Facts } from './observe.js';

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { uncoded } from '../../src/domain/problems/problem.js';
 import { describeError, hasCode } from '../../src/domain/errors.js';
 import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import type { PauseRequest, ProxyState, SwitchoverReport } from '../../src/domain/cluster/switchover.js';
@@ -58,7 +59,7 @@ const report: SwitchoverReport = {
   from: { name: 'pg01', address: '10.77.0.11' },
   to: undefined,
   steps: [{ name: 'check', ms: 80, error: '' }],
-  findings: [{ weight: 'notice', kind: 'no-history', subject: '', text: 'none yet', wayOut: '' }],
+  findings: [{ ...uncoded('none yet'), weight: 'notice', kind: 'no-history', subject: '' }],
   forced: true,
   pause: 2_700,
   longestWait: undefined,

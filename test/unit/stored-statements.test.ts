@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { uncoded } from '../../src/domain/problems/problem.js';
 import { describeTransaction } from '../../src/checks/findings/transactions.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { Statement, withoutStatements } from '../../src/domain/checks/statements.js';
@@ -62,7 +63,7 @@ describe('what is stored in etcd', () => {
 
   it('has no statement in any text of a record, although the output of the command has', () => {
     const text = blocker("SELECT 'secret'");
-    const findings = [{ weight: 'notice', kind: 'blocker', subject: 'pg01', text, wayOut: '' }] as const;
+    const findings = [{ ...uncoded(text), weight: 'notice', kind: 'blocker', subject: 'pg01' }] as const;
     const report = reportOf('run', {
       message: text,
       findings,

@@ -6,6 +6,7 @@ import { checkupMessage } from './checkup.js';
 import { integer, many, optional, optionalInteger, optionalText, text } from './fields.js';
 import { name } from './messages.js';
 import type { Finding } from '../../domain/checks/finding.js';
+import { uncoded } from '../../domain/problems/problem.js';
 import { statement } from './statements.js';
 
 /** `inspectResponse` converts the message InspectResponse of proto/failover.proto to a NodeInspection and back. */
@@ -20,7 +21,8 @@ const obstacle = z.codec(
   }),
   z.custom<Finding>(),
   {
-    decode: (sent) => ({ ...sent, subject: '', weight: sent.weight || 'forbids' }) as Finding,
+    decode: (sent) =>
+      ({ ...uncoded(sent.text), ...sent, subject: '', weight: sent.weight || 'forbids' }) as Finding,
     encode: ({ weight, ...found }) => ({ ...found, weight: weight === 'forbids' ? ('' as const) : weight }),
   },
 );

@@ -1,7 +1,7 @@
 import type { ArchiveQueue, Checkup, ConfigError, Disk, ServerCheckup } from '../../domain/checks/checkup.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatWholeSeconds } from '../../domain/spans.js';
-import { roundedSize } from '../../util/text/sizes.js';
+import { roundedSize } from '../../domain/sizes.js';
 import type { NodeFacts } from '../node-facts.js';
 import { addressOf, checkupOf, primaryNode, reportOf, valueOf, type Facts } from '../observe.js';
 import { slotFindings } from '../slots.js';

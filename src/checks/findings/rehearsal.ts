@@ -90,7 +90,7 @@ function wordsFor(
   { part, member, about, why }: Failure,
   by: string,
   databases: string,
-): Omit<Finding, 'weight' | 'subject'> {
+): Pick<Finding, 'kind' | 'text' | 'wayOut'> {
   switch (part) {
     case 'clients':
       return {

@@ -5,7 +5,7 @@ import { backupStanding, coverageOf } from '../../domain/backup/backup-standing.
 import type { Coordination } from '../../domain/cluster/coordination.js';
 import { backupState, verifyState } from '../../adapters/etcd/stores/operations/backup-records.js';
 import { localTime } from '../../util/text/times.js';
-import { roundedSize } from '../../util/text/sizes.js';
+import { roundedSize } from '../../domain/sizes.js';
 import { columns } from '../text/format.js';
 import { describeFinding } from '../../domain/checks/finding.js';
 

@@ -9,7 +9,7 @@ import { DEFAULT_LOG_FILE } from '../../adapters/postgres/options.js';
 import { places } from '../../setup/places.js';
 import { exec } from '../../util/exec.js';
 import { ifExists } from '../../util/files/if-exists.js';
-import { roundedSize } from '../../util/text/sizes.js';
+import { roundedSize } from '../../domain/sizes.js';
 import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 import { buildId, version } from '../../util/version.js';
 import { bouncerLog, collectorLog, settingsFile, tail } from './named-files.js';

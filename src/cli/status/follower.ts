@@ -5,7 +5,7 @@ import { oneLine } from '../../domain/one-line.js';
 import { formatAge, spanText } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { FollowerFiles, type FollowerReport } from '../../operations/follower/files.js';
-import { roundedSize } from '../../util/text/sizes.js';
+import { roundedSize } from '../../domain/sizes.js';
 import type { CommandOutput } from '../context.js';
 import { paragraphs, print, type Line } from '../terminal/lines.js';
 import type { LiveContent } from '../terminal/live.js';

@@ -1,29 +1,50 @@
 import { oneLine } from '../one-line.js';
+import { uncoded, type Problem } from '../problems/problem.js';
 import { rowOf, type FindingKind } from './finding-kinds.js';
 
-/** Something that a check has found, for `pgcm status` or for a switchover. */
-export interface Finding {
+/** A problem that a check has found, for `pgcm status` or for a switchover. */
+export interface Finding extends Problem {
   /** `forbids` refuses a switchover, and `overridable` does so without --force. A `notice` is never a problem. */
   readonly weight: 'forbids' | 'overridable' | 'notice';
   readonly kind: FindingKind;
-  /** The host, proxy or member concerned. Empty if the finding applies to the whole cluster. */
+  /** The `hosts`, as they are shown. */
   readonly subject: string;
-  readonly text: string;
-  /** What the administrator can do. May be empty for a notice. */
-  readonly wayOut: string;
+  /** What makes `wayOut` differ from the usual advice, such as a promotion that is under way. */
+  readonly circumstance?: Problem;
   /** Only for the kind `operation`: whether the operation runs now, and does not just wait. */
   readonly isRunning?: boolean;
 }
 
 /** A finding with the full weight of its kind. src/checks/findings/all.ts lowers it where the table says so. */
-export function finding(kind: FindingKind, subject: string, text: string, wayOut = ''): Finding {
+export function weighed(problem: Problem, kind: FindingKind): Finding {
   const { status = 'note', switchover = 'notice' } = rowOf(kind);
   const weight =
     switchover === 'loss' || (switchover === 'notice' && status !== 'note') ? 'forbids' : switchover;
-  return { weight: weight === 'target' ? 'overridable' : weight, kind, subject, text, wayOut };
+  const subject = problem.hosts.join(', ');
+  return { ...problem, weight: weight === 'target' ? 'overridable' : weight, kind, subject };
 }
 
-/** A harmless case of its kind. */
+/** The finding, with the advice of its circumstance. */
+export const under = (circumstance: Problem, found: Finding): Finding => ({
+  ...found,
+  circumstance,
+  wayOut: circumstance.wayOut,
+});
+
+/** SCAFFOLD: goes when the last caller uses a section of the catalogue. */
+export const finding = (kind: FindingKind, subject: string, text: string, wayOut = ''): Finding => ({
+  ...weighed(
+    {
+      ...uncoded(text),
+      hosts: subject === '' ? [] : subject.replace(/^prox(?:y|ies) /, '').split(', '),
+      wayOut,
+    },
+    kind,
+  ),
+  subject,
+});
+
+/** SCAFFOLD: goes with `finding`. */
 export const notice: typeof finding = (...parts) => asNotice(finding(...parts));
 
 /** Whether the finding names data that a move of the primary loses, or may lose. */
@@ -35,7 +56,11 @@ export const asNotice = (found: Finding): Finding => ({ ...found, weight: 'notic
  * Formats the finding as a single line. The text can quote input from a database client, such as an SQL statement. If
  * pgcm printed the line breaks in this input, the client could forge lines in pgcm's output.
  */
-export function describeFinding({ subject, text, wayOut }: Finding): string {
+export function describeFinding({
+  subject,
+  text,
+  wayOut,
+}: Pick<Finding, 'subject' | 'text' | 'wayOut'>): string {
   const what = subject === '' ? text : `${subject}: ${text}`;
   return oneLine(wayOut === '' ? what : `${what} (${wayOut})`);
 }

@@ -3,7 +3,7 @@ import { OWN, ident } from './servers.js';
 import type { ImportTask } from './task.js';
 import type { ImportProblem } from './problems.js';
 import { describeError } from '../../domain/errors.js';
-import { roundedSize } from '../../util/text/sizes.js';
+import { roundedSize } from '../../domain/sizes.js';
 
 /** The part of `pgcm import check` that concerns the two servers as a whole. */
 

@@ -1,5 +1,5 @@
 import type { ImportState } from '../../domain/operations/import.js';
-import { roundedSize } from '../../util/text/sizes.js';
+import { roundedSize } from '../../domain/sizes.js';
 import type { ImportServer } from './servers.js';
 import { OWN, type ImportServers, some } from './servers.js';
 import { flowsOf, namesIn } from './task.js';

@@ -1,6 +1,6 @@
 import { formatAge } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { roundedSize } from '../text/sizes.js';
+import { roundedSize } from '../../domain/sizes.js';
 import { monotonic } from '../time/clock.js';
 
 // Computes and words how far a long step is: a copy, a rewind, a replay, a backup, a restore or a verification.

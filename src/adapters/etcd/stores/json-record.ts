@@ -91,6 +91,8 @@ export function changingTexts<T>(change: TextChange, convert: () => T): T {
   }
 }
 
+export const isForStore = (): boolean => changeText !== undefined;
+
 export function shorten(value: string, max: number): string {
   const line = value
     .slice(0, 2 * max)

@@ -37,3 +37,14 @@ export function textFromStore(text: string): string {
     return plain === undefined ? HIDDEN_TEXT : marked(plain);
   });
 }
+
+/** Encrypts a whole sentence. Undefined without a key. */
+export function sentenceToStore(text: string, max: number): string | undefined {
+  const [key] = ownKeys;
+  return key && sealText(textToStore(text, max), key);
+}
+
+export function sentenceFromStore(sealed: string): string | undefined {
+  const text = openText(sealed, ownKeys);
+  return text && textFromStore(text);
+}

@@ -4,7 +4,7 @@ import { NoRoom } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { withLinkedSignal } from '../../../util/time/deadline.js';
 import { ifExists } from '../../../util/files/if-exists.js';
-import { roundedSize } from '../../../util/text/sizes.js';
+import { roundedSize } from '../../../domain/sizes.js';
 import { periodically } from '../../../util/tasks/periodically.js';
 
 /** The bytes that a job adds to a folder. The folder need not exist yet. */

@@ -2,7 +2,7 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { roughly, type HostSize } from '../../../domain/operations/sizing.js';
 import { usableMemory } from '../../../util/memory.js';
-import { roundedSize } from '../../../util/text/sizes.js';
+import { roundedSize } from '../../../domain/sizes.js';
 import { diskOf } from '../disk/room.js';
 
 /** What this host offers to a PostgreSQL in this folder, which need not exist yet. */

@@ -26,7 +26,7 @@ import {
   subscribedPublications,
   copySequences,
 } from '../stream.js';
-import { roundedSize } from '../../../util/text/sizes.js';
+import { roundedSize } from '../../../domain/sizes.js';
 import { cleanUpAfterWorkers, prepareWorkers, withdraw, subscribedTables, addTables } from './subscribed.js';
 import { databaseIn, dropDatabase, createDatabase } from '../databases.js';
 import { publish, type SourceTable, dropPublications } from './publications.js';

@@ -18,10 +18,13 @@ import {
   text,
 } from '../json-record.js';
 import { StoredRecord, whyNewer } from '../stored-record.js';
+import { joinProblem, problemData, splitProblem } from '../problem-fields.js';
+import type { Finding } from '../../../../domain/checks/finding.js';
 import { keys } from '../keys.js';
 import type { FindingKind } from '../../../../domain/checks/finding-kinds.js';
 
-export const finding = object({
+const findingFields = object({
+  ...problemData.partial().shape,
   weight: choice(
     ['forbids', 'overridable', 'notice'],
     'forbids: pgcm always refuses the failover. overridable: pgcm refuses the failover unless --force is set. notice: for information.',
@@ -36,6 +39,23 @@ export const finding = object({
   ),
   text: text(1_000, 'What was found.'),
   way_out: text(1_000, 'What the administrator can do. May be empty for a notice.'),
+});
+
+export const finding = z.codec(findingFields, z.custom<Finding>(), {
+  decode: ({ weight, kind, subject, text: sentence, wayOut, ...data }) => ({
+    ...joinProblem(sentence, data),
+    weight,
+    kind,
+    subject,
+    wayOut,
+  }),
+  encode: (found) => ({
+    ...found,
+    hosts: undefined,
+    values: undefined,
+    sealed: undefined,
+    ...splitProblem(found),
+  }),
 });
 
 /** Returns the schema for an exit status field. `description` documents the field. */

@@ -26,6 +26,18 @@ jobs:
       - run: .ci/prepare
       - run: .ci/run
 
+  audit:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v5
+        with: { ref: '${{ inputs.ref }}', persist-credentials: false }
+      - uses: actions/setup-node@v5
+        with: { node-version: 24 }
+      # The libraries that ship. A new advisory must not keep the weekly release from updating Node.js and etcd.
+      - run: npm audit --omit=dev --package-lock-only
+        continue-on-error: ${{ github.event_name == 'schedule' }}
+
   install:
     strategy:
       fail-fast: false

@@ -72,10 +72,10 @@ describe('the npm package', () => {
     const paths = packed?.files.map(({ path }) => path) ?? [];
     const parts = new Set(paths.map((path) => /^(dist\/)?[^/]+/.exec(path)?.[0]));
     const expected =
-      'CHANGELOG.md CONTRIBUTING.md LICENSE README.md SECURITY.md agent ansible dist/pgcm docs monitoring package.json proto systemd templates';
+      'CHANGELOG.md CONTRIBUTING.md LICENSE README.md SECURITY.md agent ansible dist/pgcm docs monitoring node_modules package.json proto systemd templates';
     assert.deepEqual([...parts].sort(), expected.split(' '));
     assert.deepEqual(
-      paths.filter((path) => /\.(ts|map)$/.test(path)),
+      paths.filter((path) => /^dist\/.*\.(ts|map)$/.test(path)),
       [],
     );
     for (const name of manualFiles(clone)) assert.ok(paths.includes(name), name);

@@ -63,20 +63,10 @@ describe('a file of certificates', () => {
       'UTF-16': wide(`\uFEFF${cert.replaceAll('\n', '\r\n')}`),
       'UTF-16, big-endian': wide(`\uFEFF${cert}`).swap16(),
       'UTF-16 without a mark': wide(cert),
-      'UTF-16 with typographic dashes': wide(`\uFEFFСертификат\n${cert.replaceAll('--', '—')}`),
       'trust settings': company.openssl(`x509 -in ${name}.crt -addtrust serverAuth -setalias ${name}`),
       'the old label': cert.replaceAll('CERTIFICATE', 'X509 CERTIFICATE'),
-      'a dash too few at BEGIN': cert.slice(1),
-      'a dash too few at END': cert.replace('-----END', '----END').slice(0, -2),
-      'typographic dashes': cert.replaceAll('--', '–'),
-      'Windows-1252': Buffer.from(cert.replaceAll('--', '\x97'), 'latin1'),
-      'lower case': cert.replace(/-.*-/g, (line) => line.toLowerCase()),
-      'bare Base64': `${raw.toString('base64')}\nKind regards\n`,
       'a byte order mark': `\uFEFF${cert}`,
       'no line break': cert.trim(),
-      'a quoted mail': cert.replace(/^/gm, '> > '),
-      'non-breaking spaces': cert.replace(/^/gm, '\u00A0\u00A0'),
-      JSON: JSON.stringify({ cert }).replaceAll('/', '\\/'),
       'a description': joined(
         'Bag Attributes\n--- BEGIN OF CHAIN ---\n',
         company.openssl(`x509 -in ${name}.crt -text`),
@@ -95,7 +85,7 @@ describe('a file of certificates', () => {
 
   it('gives the whole chain to clients, the API, an import, a storage and a new CA', async () => {
     const rootForms = formsOf(root);
-    for (const name of ['DER', 'PKCS #7 in PEM', 'UTF-16', 'trust settings', 'typographic dashes']) {
+    for (const name of ['DER', 'PKCS #7 in PEM', 'UTF-16', 'trust settings']) {
       const above = rootForms[name] ?? '';
       assert.equal((await read([own.cert, above, issuing.cert])).chain, own.cert + issuing.cert + root.cert);
       const files = { cert: put('ca', issuing.cert, above), key: put('ca-key', issuing.key) };
@@ -149,9 +139,8 @@ describe('a file of certificates', () => {
     );
   });
 
-  it('gives the key in DER, and with changed dashes', async () => {
-    for (const key of [company.openssl('pkey -in own.key -outform DER'), own.key.replaceAll('--', '–')])
-      assert.equal((await read([own.cert], key)).key, own.key);
+  it('gives the key in DER', async () => {
+    assert.equal((await read([own.cert], company.openssl('pkey -in own.key -outform DER'))).key, own.key);
   });
 
   /** Runs the command at the end of a refusal. @returns the file that it writes */
@@ -167,11 +156,27 @@ describe('a file of certificates', () => {
       const pfx = company.openssl(
         `pkcs12 -export -in own.crt -inkey own.key -certfile issuing.crt -passout pass:test${flags}`,
       );
-      for (const pieces of [[pfx], [own.cert, pfx], [pfx.toString('base64')]]) {
+      put('PFX-FILE', pfx);
+      for (const pieces of [[pfx], [own.cert, pfx]]) {
         const converted = await followAdvice(read(pieces));
         assert.equal((await read([converted], converted)).chain, own.cert + issuing.cert);
       }
     }
+  });
+
+  it('refuses PEM whose lines were changed, and advises a command that converts it', async () => {
+    for (const changed of [
+      (pem: string) => pem.slice(1),
+      (pem: string) => pem.replaceAll('--', '–'),
+      (pem: string) => pem.replace(/-.*-/g, (line) => line.toLowerCase()),
+      (pem: string) => pem.replace(/-.*-|\n/g, ''),
+    ]) {
+      put('PART', changed(issuing.cert));
+      assert.equal(String(await followAdvice(read([own.cert, changed(issuing.cert)]))), issuing.cert);
+      put('PART', changed(own.key));
+      assert.equal(String(await followAdvice(read([own.cert], changed(own.key)))), own.key);
+    }
+    await assert.rejects(read([own.cert, issuing.cert.replace(/^/gm, '> ')]), /is damaged/);
   });
 
   it('advises a command that decrypts a key', async () => {

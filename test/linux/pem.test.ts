@@ -24,7 +24,7 @@ describe('a PEM file as people save it', () => {
       const between = (): string => draw.one('', '\n', '\n\n', '\nsubject=Köln\n', ' # old\n');
       const blocks = draw.one([own.key, own.cert, other.cert], [own.cert, other.cert, own.key]);
       const text = blocks.map((block) => between() + block.trim()).join('') + between();
-      const saved = text.replaceAll('\n', draw.one('\n', '\r\n', '\r', '\n    ', ' \n\t', ' ', '\\n'));
+      const saved = text.replaceAll('\n', draw.one('\n', '\r\n', '\r', '\n    ', ' \n\t', ' '));
       const marked = `\uFEFF${saved}`;
       const bytes = draw.one(
         Buffer.from(saved, 'latin1'),

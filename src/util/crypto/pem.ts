@@ -35,7 +35,7 @@ export async function readPemFile(path: string, kind: PemKind, signal?: AbortSig
 export function pemIn(bytes: Buffer, path: string, kind: PemKind): PemFile {
   const parts = partsOf(bytes);
   const tell = (part: FilePart | undefined): string | undefined =>
-    part && `${path}: ${whyUnused(part, path, part === parts[0])}`;
+    part && `${path}: ${whyUnused(part, path, kind)}`;
   const read = parts.flatMap((part) => (part.kind === kind ? part.pem : []));
   const damage = tell(parts.find((part) => hides(part, kind)));
   const unknown = tell(parts.find((part) => part.kind === 'unknown'));
@@ -43,7 +43,7 @@ export function pemIn(bytes: Buffer, path: string, kind: PemKind): PemFile {
   const [first] = read;
   if (first === undefined) {
     const hint = other ?? parts.find((part) => part.kind === 'unknown');
-    const why = hint === undefined ? '' : `: ${whyUnused(hint, path, false)}`;
+    const why = hint === undefined ? '' : `: ${whyUnused(hint, path, kind)}`;
     throw new PgcmError('usage', damage ?? `${path}: does not contain a ${kind} in PEM format${why}`);
   }
   if (kind === 'private key') return { pem: Buffer.from(first), damage: undefined };
@@ -56,7 +56,7 @@ const hides = (part: FilePart, kind: PemKind): boolean =>
   (part.kind === 'damaged' && part.was === kind) ||
   (part.kind === 'encrypted key' && kind === 'private key');
 
-function whyUnused(part: FilePart, path: string, isFirst: boolean): string {
+function whyUnused(part: FilePart, path: string, kind: PemKind): string {
   const { place } = part;
   const where = 'line' in place ? `in line ${place.line}` : `at byte ${place.byte}`;
   const file = shellWord(path);
@@ -68,17 +68,9 @@ function whyUnused(part: FilePart, path: string, isFirst: boolean): string {
       ? 'this is a key for SSH, not the key of a certificate'
       : `pgcm does not use the ${part.label} ${where}`;
   if (part.kind !== 'pkcs12')
-    return `the data ${where} is not PEM, DER or PKCS #7. Remove it, or replace it with a certificate in such a format`;
-  // Unlike openssl x509, this keeps the CAs of the chain.
-  const convert = `openssl pkcs12 ${part.isLegacy ? '-legacy ' : ''}-noenc -out NEW-FILE`;
-  const command =
-    'line' in place
-      ? isFirst
-        ? `grep -v -e ----- ${file} | base64 -di | ${convert}`
-        : `${convert} -in PFX-FILE`
-      : place.byte > 1
-        ? `tail -c +${place.byte} ${file} | ${convert}`
-        : `${convert} -in ${file}`;
+    return `the data ${where} is not PEM, DER or PKCS #7. Remove it, or convert it. If it is a ${kind} in Base64, save it as PART, and run: grep -viE '(BEGIN|END) ' PART | base64 -di | openssl ${kind === 'certificate' ? 'x509' : 'pkey'} -inform DER -out NEW-FILE`;
+  // Unlike openssl x509, this keeps the CAs of the chain. Without -legacy, OpenSSL 3 cannot decrypt RC2.
+  const command = `openssl pkcs12 -legacy -noenc -out NEW-FILE -in ${'byte' in place && place.byte === 1 ? file : 'PFX-FILE'}`;
   return `the data ${where} is PKCS #12 (.pfx), and pgcm cannot ask for its passphrase. To write one file that serves as both the certificate and the key, run: ${command}`;
 }
 

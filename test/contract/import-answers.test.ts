@@ -133,17 +133,8 @@ describe('the answers that an application gets during an import', () => {
     assert.equal(await schemaStamp(flow), stamp);
   });
 
-  it('are the same after a copy that release 0.4.0 has computed in UTC', async () => {
-    await pair.ask(
-      'cluster',
-      `DROP TABLE pgcm_import.settings; DELETE FROM pgcm_import.differences WHERE line !~ '^\\[';
-       ALTER DATABASE shop RESET timezone; ALTER DATABASE shop RESET datestyle; SET timezone = UTC;
-       SET shop.region = east; REINDEX INDEX by_label`,
-    );
-    await moveTo('cluster');
-  });
-
   it('may differ on the way back only with consent, which a change on both sides does not need', async () => {
+    await moveTo('cluster');
     const change = `SET ROLE app; ALTER TABLE log ADD size varchar CHECK (size IN ('s', 'm'))`;
     await pair.ask('source', `BEGIN READ WRITE; ${change}; COMMIT`);
     await pair.ask('cluster', `${change}; ${LATER_CHANGES}`);

@@ -63,21 +63,21 @@ async function begun(t: TestContext): Promise<ImportPair> {
 const TRACES = `SELECT count(*) FROM (SELECT FROM pg_publication UNION ALL SELECT FROM pg_replication_slots
   UNION ALL SELECT FROM pg_namespace WHERE nspname = 'pgcm_import') t`;
 
-it('an import of release 0.3.0 can be switched and finished', async (t) => {
+it('an import of release 0.3.0 is neither switched nor copied again, and can be cancelled', async (t) => {
   const pair = await begun(t);
-  assert.match(await pair.run('switch', 'one-way'), /^done/);
-  assert.match(await pair.run('finish'), /^done/);
-  pair.assertEqualDumps('--data-only');
-  assert.deepEqual([await pair.ask('source', TRACES), await pair.ask('cluster', TRACES)], ['0', '0']);
-});
-
-it('an import of release 0.3.0 keeps its unchanged tables in another copy, and can be cancelled', async (t) => {
-  const pair = await begun(t);
-  pair.psql('ALTER TABLE b ADD n int; INSERT INTO b VALUES (1, 1)');
-  assert.match(await pair.run('copy'), /^done.*bringing 1 of the 2 tables in shop: public\.b/s);
-  pair.assertEqualDumps('--data-only');
+  for (const action of ['switch', 'copy'])
+    assert.match(await pair.run(action), /^refused.*0\.4\.0 or older.*pgcm cancel import/s);
+  assert.deepEqual([pair.state?.side, pair.state?.stage], ['source', 'ready']);
   assert.match(await pair.run('cancel'), /^cancelled(?!.*pgcm_dropped)/s);
   assert.equal(await pair.ask('source', TRACES), '0');
+});
+
+it('an import that release 0.4.0 has switched does not go back, and can be finished', async (t) => {
+  const pair = await begunByLastRelease(t, 'switch');
+  await pair.ask('cluster', 'DROP TABLE pgcm_import.settings, pgcm_import.turns');
+  assert.match(await pair.run('back'), /^refused.*0\.4\.0 or older.*pgcm import finish/s);
+  assert.match(await pair.run('finish'), /^done/);
+  assert.deepEqual([await pair.ask('source', TRACES), await pair.ask('cluster', TRACES)], ['0', '0']);
 });
 
 /** The last release's own code makes the copy and takes the further actions. Then pgcm is updated. */

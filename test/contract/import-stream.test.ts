@@ -184,7 +184,7 @@ describe('the stream of an import, where PostgreSQL logs nothing', () => {
     assert.match(said, /^refused.*public\.remarks/);
     await sendAgain(/ALTER SUBSCRIPTION \w+ DROP PUBLICATION \w+/.exec(said)?.[0] ?? assert.fail(said));
 
-    // Now the table is in the publication pgcm_import too, as after a switch by release 0.4.0.
+    // Now the table is in the publication pgcm_import too.
     await pair.ask('cluster', 'ALTER TABLE notes REPLICA IDENTITY NOTHING');
     assert.match((await pair.trouble()) ?? '', /replica identity on the cluster: public\.notes/);
     await pair.ask('cluster', 'UPDATE notes SET n = 42; ALTER TABLE notes REPLICA IDENTITY DEFAULT');

@@ -6,7 +6,7 @@ import type { ClusterManager } from '../../domain/cluster/cluster.js';
 import type { CoordinationStore } from '../../domain/cluster/coordination.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import { oneLine } from '../../domain/one-line.js';
-import { readControlFile } from '../../adapters/postgres/data/control-file.js';
+import { isInProduction, readControlFile } from '../../adapters/postgres/data/control-file.js';
 import { adoptionsOfData, hasStandbySignal } from '../../adapters/postgres/data/known-past-file.js';
 import { timelineReached } from '../../domain/replication/ancestry.js';
 import { listens } from '../../util/net/listens.js';
@@ -101,7 +101,7 @@ async function ownData(
   const control = await readControlFile(directory, { binDir: config['postgres-bin-dir'], timeout }, signal);
   const { systemIdentifier: system, timeline, checkpoint: position, state } = control;
   const place = { dataDirectory: directory, stateDirectory: config['agent-state-dir'] };
-  if (state !== 'in production') {
+  if (!isInProduction(control)) {
     const adoptions = await adoptionsOfData(place, system, timelineReached(control));
     return { system, timeline, position, state, adoptions, needsPromotion: true };
   }

@@ -52,7 +52,7 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
   }
   if (silence === '') {
     await removeFromSource(source, namesIn(state));
-    // Release 0.3.0 has put a table there.
+    // An import of release 0.3.0 must still end, and has a table there.
     for (const { database } of flows)
       await source.rows(database, `DROP TABLE IF EXISTS ${OWN}.marker; DROP SCHEMA IF EXISTS ${OWN}`);
   }

@@ -18,6 +18,7 @@ import { saveAuthority } from './source/addresses.js';
 import { copy } from './copy.js';
 import { finish } from './finish.js';
 import { clusterLogin, ImportServer, OWN, sourceLogin, type ImportServers } from './servers.js';
+import { isCopiedByOldRelease } from './records.js';
 import { settle } from './settle.js';
 import { setPatience } from './stream.js';
 import { switched, switchTo } from './switch.js';
@@ -43,6 +44,11 @@ const fitsRecord = (step: string, at: number): boolean =>
   at < (step.startsWith('Warning:') ? 2 : 1) * MAX_STEPS;
 
 const TARGETS: { readonly [Action in ImportAction]?: ImportSide } = { switch: 'cluster', back: 'source' };
+
+const WAY_OUT: Readonly<Record<ImportSide, string>> = {
+  source: 'pgcm cancel import. Then copy again',
+  cluster: 'pgcm import finish',
+};
 
 /** This member's part in `pgcm import`. Each action can be repeated after a crash, also by another member. */
 export class LocalImport {
@@ -156,8 +162,14 @@ export class LocalImport {
         state?.access === access
           ? await this.#primaryAccess(state, signal)
           : await this.#store.access(access, signal);
-      return this.#connected(found, state, 'work', signal, (servers) =>
-        work({
+      return this.#connected(found, state, 'work', signal, async (servers) => {
+        const goesOn = state !== undefined && (action === 'copy' || side !== undefined);
+        if (goesOn && (await isCopiedByOldRelease(servers.cluster, state)))
+          return [
+            'refused',
+            `pgcm 0.4.0 or older has begun this import, so this release can only end it. Run: ${WAY_OUT[state.side]}`,
+          ];
+        return work({
           ...servers,
           ...this.#voiceOf(id, signal),
           operation,
@@ -167,8 +179,8 @@ export class LocalImport {
           store: this.#store,
           options: this.#options,
           pauser: this.#pauser,
-        }),
-      );
+        });
+      });
     };
     if (action === 'check' || action === 'copy') {
       if (!isCancelled) return run(target, (task) => copy(task, state));

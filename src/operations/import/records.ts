@@ -1,6 +1,8 @@
 import type { ImportServer } from './servers.js';
 import { OWN } from './servers.js';
 import { WRITTEN_TIMELINE } from '../../adapters/postgres/client/connection.js';
+import type { ImportState } from '../../domain/operations/import.js';
+import { databaseIn } from './databases.js';
 import { hasRows } from './confinement/statements.js';
 import { equipWorker } from './confinement/worker.js';
 import { TABLES } from './schema/catalog.js';
@@ -16,7 +18,7 @@ import { TABLES } from './schema/catalog.js';
  * `settings` has one row, with the settings that the copy has been computed with. For `turns`, see turn.ts.
  *
  * `tables` has a row for each table that the import has filled:
- * - `source_oid`: the table that it is a copy of. Release 0.3.0 has not recorded that.
+ * - `source_oid`: the table that it is a copy of. Null if the copy was interrupted before that was recorded.
  * - `timeline`: the cluster's timeline when the table was copied, or last found equal. A promotion may lose changes.
  * - `proof`: the table's stamp when it was found equal. `restless` has the keys that never stood still then.
  * - `differs`: it was found to differ, so the next copy renews it.
@@ -34,7 +36,7 @@ const RECORDS = `
     'BEGIN UPDATE ${OWN}.tables SET proof = NULL WHERE relid = TG_RELID AND proof IS NOT NULL; RETURN NULL; END';
   INSERT INTO ${OWN}.tables (relid) SELECT srrelid FROM pg_subscription_rel ON CONFLICT DO NOTHING`;
 
-/** Adds what is missing, also to a copy that an earlier release has made. That includes the rights of the worker. */
+/** Adds what is missing, also to a copy that release 0.6.0 has made. That includes the rights of the worker. */
 export async function createRecords(cluster: ImportServer, database: string): Promise<void> {
   await cluster.rows(database, RECORDS);
   await equipWorker(cluster, database);
@@ -42,6 +44,17 @@ export async function createRecords(cluster: ImportServer, database: string): Pr
 
 export const hasRecords = (cluster: ImportServer, database: string): Promise<boolean> =>
   cluster.has(database, `pg_class WHERE oid = to_regclass('${OWN}.tables')`);
+
+/** Releases up to 0.4.0 have recorded no settings, and computed indexes and views with others than the source's. */
+export async function isCopiedByOldRelease(cluster: ImportServer, state: ImportState): Promise<boolean> {
+  for (const { name } of state.stage === 'ready' ? state.databases : []) {
+    const found = await databaseIn(cluster, name);
+    if (found !== 'copy' && found !== 'opened') continue;
+    const hasTable = await cluster.has(name, `pg_class WHERE oid = to_regclass('${OWN}.settings')`);
+    if (!hasTable || !(await cluster.has(name, `${OWN}.settings`))) return true;
+  }
+  return false;
+}
 
 const recorded = (condition: string): string =>
   `SELECT oid::regclass::text FROM ${TABLES} c JOIN ${OWN}.tables ON relid = c.oid WHERE ${condition} ORDER BY 1`;

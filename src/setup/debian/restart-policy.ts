@@ -6,8 +6,11 @@ import type { System } from '../system.js';
 /** Debian's packages ask this program before they restart a service. A host has only one, so the site's own stays. */
 export const POLICY_FILE = '/usr/sbin/policy-rc.d';
 
+/** A stored format: the script of each release has this line. */
+const OWN_MARK = '\n# Written by pgcm.';
+
 const isOwn = async (system: System): Promise<boolean> =>
-  (await system.read(POLICY_FILE))?.includes('\n# Written by pgcm.') === true;
+  (await system.read(POLICY_FILE))?.includes(OWN_MARK) === true;
 
 /** Keeps an update of PgBouncer's package from restarting it. */
 export async function installRestartPolicy(system: System): Promise<void> {

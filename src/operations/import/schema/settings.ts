@@ -124,7 +124,7 @@ export interface CopySettings {
   readonly writers: ComputingSettings;
 }
 
-/** Undefined in a new copy, and in one of release 0.4.0 or earlier. */
+/** Undefined in a new copy. */
 export const recordedSettings = (
   cluster: ImportServer,
   database: string,

@@ -1,3 +1,4 @@
+import { parseRelation, type SentTable } from '../../../adapters/postgres/import/pgoutput.js';
 import { until } from '../../../util/time/until.js';
 import { type Flow, rejectionOf, some, StatementError } from '../servers.js';
 import { appliedPosition, originProgress, OWN_SUBSCRIPTION } from './failures.js';
@@ -8,29 +9,6 @@ export interface Blockage {
   readonly cause: string;
   /** The tables whose changes to leave out, by their OID on the sending side. Empty if only a new slot helps. */
   readonly tables: readonly number[];
-}
-
-/** A table as it was at the time of a change. pgoutput describes each before its first change, and after each migration. */
-interface SentTable {
-  readonly transaction: string;
-  readonly oid: number;
-  readonly schema: string;
-  readonly relation: string;
-  readonly columns: readonly string[];
-}
-
-/** Reads the message Relation of PostgreSQL's logical replication protocol, version 1. */
-function parseRelation(transaction: string, message: Buffer): SentTable {
-  let at = 5;
-  const text = (bytesBefore: number, bytesAfter: number): string => {
-    const start = at + bytesBefore;
-    const end = message.indexOf(0, start);
-    at = end + 1 + bytesAfter;
-    return message.toString('utf8', start, end);
-  };
-  const [schema, relation] = [text(0, 0), text(0, 3)];
-  const columns = Array.from({ length: message.readUInt16BE(at - 2) }, () => text(1, 8));
-  return { transaction, oid: message.readUInt32BE(1), schema, relation, columns };
 }
 
 export const OBJECT_IN_USE = '55006';

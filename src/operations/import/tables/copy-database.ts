@@ -159,7 +159,7 @@ export class DatabaseCopy {
     await subscribe(flow, address);
   }
 
-  /** A superuser owns the subscription of an earlier release, and one whose creation was interrupted. */
+  /** A superuser owns the subscription of release 0.6.0, and one whose creation was interrupted. */
   async #confineSubscription(): Promise<void> {
     const [task, flow] = [this.#task, this.#flow];
     const { database, to: cluster } = flow;

@@ -42,7 +42,7 @@ const DROPPED = `
   FROM ${TABLES} c LEFT JOIN ${OWN}.tables ON relid = c.oid
   WHERE relid IS NULL OR CASE WHEN source_oid IS NULL THEN oid::regclass::text <> ALL ($2) ELSE source_oid <> ALL ($1) END ORDER BY 1`;
 
-/** After an interruption, or in a copy of release 0.3.0, only the subscription tells which tables the import has brought. So call this before that ends. */
+/** After an interruption, only the subscription tells which tables the import has brought. Call this before it is dropped. */
 export async function recordBroughtTables({ cluster }: ImportTask, database: string): Promise<void> {
   if ((await databaseIn(cluster, database)) === 'copy') await createRecords(cluster, database);
 }

@@ -8,8 +8,7 @@ import { PgcmError } from '../../../domain/errors.js';
  * at that time, so taking a table out of one does not get a subscriber past the changes that it cannot apply. Leaving
  * out a whole publication does, and costs no other table anything.
  *
- * The publication pgcm_import always exists too. It has the tables that an administrator adds for the way back. It has all
- * tables in an import of release 0.3.0, and on a way back that 0.4.0 has prepared.
+ * The publication pgcm_import always exists too. It has the tables that an administrator adds for the way back.
  */
 
 export interface SourceTable {

@@ -1,5 +1,6 @@
 import { type WorkerError, workerErrors } from '../../../adapters/postgres/process/log-reasons.js';
-import { type SubscribedTable, withdraw, subscribedTables } from './subscribed.js';
+import { isAbout } from '../../../adapters/postgres/import/worker-errors.js';
+import { withdraw, subscribedTables } from './subscribed.js';
 import type { ImportTask } from '../task.js';
 import { type Flow, LOGIN_LIMIT, RECONNECT_LIMIT, some, OWN } from '../servers.js';
 import { markPosition, hasApplied, subscriptionOid, hasSlot } from '../stream.js';
@@ -39,24 +40,6 @@ interface FailedTable {
   readonly name: string;
   /** Undefined if its copy has failed for a reason that is not known yet. */
   readonly message?: string;
-}
-
-/** These are no fault of a table: the network, a full disk, or a session that pgcm has ended. */
-const CIRCUMSTANCES = /^(could not (?!identify)|terminating|canceling|deadlock|out of memory)/;
-
-/** Whether this error, in a worker of the subscription with this OID, is about the table. */
-export function isAbout(
-  { message, context }: WorkerError,
-  subscription: number,
-  table: SubscribedTable,
-): boolean {
-  // A failover can take back the end of a table's copy, after its slot has been dropped.
-  if (new RegExp(`"pg_${subscription}_sync_${table.oid}_\\d+" does not exist`).test(message))
-    return !table.isReady;
-  if (CIRCUMSTANCES.test(message)) return false;
-  if (!table.isReady && context.includes(`COPY ${table.table}, line`)) return true;
-  const isOwn = new RegExp(`"pg_${subscription}["_]`).test(context);
-  return isOwn && `${message} ${context}`.includes(`relation "${table.schema}.${table.table}"`);
 }
 
 /**

@@ -150,23 +150,6 @@ describe('the userlist.txt of PgBouncer', () => {
     assert.equal(reloads, 0);
   });
 
-  it("loses a role with the name of pgcm's user, even while no route can be applied", async () => {
-    const file = join(folder, 'locked.txt');
-    writeFileSync(file, '"pgbouncer" "x"\n"app" "a"\n"pgbouncer" "theirs"\n"web" "b"\n');
-    const stop = new AbortController();
-    const list = new ClientList({
-      ...{ file, bouncers: [], log: new FakeLog() },
-      admin: { name: 'pgbouncer', secret: 'x' },
-      primary: () => undefined,
-      ask: () => assert.fail(),
-      afterReload: () => Promise.resolve(),
-    });
-    const running = list.run(stop.signal);
-    await eventually(() => !readFileSync(file, 'utf8').includes('theirs')).finally(() => stop.abort());
-    await running;
-    assert.equal(readFileSync(file, 'utf8'), '"pgbouncer" "x"\n"app" "a"\n"web" "b"\n');
-  });
-
   it('stays as it is while the primary does not answer', async () => {
     const file = join(folder, 'other.txt');
     writeFileSync(file, 'the old list');

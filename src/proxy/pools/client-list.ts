@@ -1,4 +1,3 @@
-import { readFile } from 'node:fs/promises';
 import type { Address } from '../../domain/address.js';
 import type { Bouncer } from '../../domain/routing/bouncer.js';
 import { whyNotListed, type ClientRole, type ShutOut } from '../../domain/routing/client-names.js';
@@ -6,7 +5,6 @@ import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { writeConfigFile } from '../../adapters/templates/replace-file.js';
-import { ifExists } from '../../util/files/if-exists.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
@@ -108,7 +106,7 @@ export class ClientList implements Service {
   async #update(signal: AbortSignal): Promise<void> {
     const { file, admin, bouncers, primary, copyRules } = this.#options;
     const address = primary();
-    if (address === undefined) return this.#regainConsole(signal);
+    if (address === undefined) return;
     const roles = await this.#admitted(address, signal);
     const text = fileOf([admin, ...roles]);
     // An error in pg_hba.conf must not keep new passwords from PgBouncer.
@@ -145,19 +143,6 @@ export class ClientList implements Service {
       why !== 'own-prefix' || !roles.some((role) => role.name === name);
     this.shutOut.set(shutOut.filter(isShutOut).slice(0, MOST_SHUT_OUT));
     return roles;
-  }
-
-  /**
-   * Earlier releases let a role replace the password of pgcm's own user. The proxy then never learns which primary
-   * PgBouncer uses. PgBouncer notices the corrected file by itself.
-   */
-  async #regainConsole(signal: AbortSignal): Promise<void> {
-    const { file, admin } = this.#options;
-    const text = (await ifExists(readFile(file, { encoding: 'utf8', signal }))) ?? '';
-    const entries = text.match(/"(?:[^"]|"")*" "(?:[^"]|"")*"\n/g) ?? [];
-    const others = entries.filter((entry) => !entry.startsWith(`${quote(admin.name)} `));
-    if (entries.length - others.length > 1)
-      await writeConfigFile(file, fileOf([admin]) + others.join(''), signal);
   }
 
   #noteChanges(roles: readonly ClientRole[]): void {

@@ -1,7 +1,17 @@
 import { hostname } from 'node:os';
 import { describeFinding } from '../domain/checks/finding.js';
-import { versionProblems, type ProgramVersions, type VersionProblem } from '../domain/checks/versions.js';
+import {
+  versionProblems,
+  type ProgramVersions,
+  type VersionProblem,
+  type VersionSeverity,
+} from '../domain/checks/versions.js';
 import { PgcmError } from '../domain/errors.js';
+import { oneLine } from '../domain/one-line.js';
+import type { Etcd } from '../adapters/etcd/client/client.js';
+import { keys } from '../adapters/etcd/stores/keys.js';
+import { fieldsOf } from '../adapters/etcd/stores/stored-record.js';
+import { PREVIOUS_RELEASE, tooOld } from '../util/version.js';
 import { etcdOfHost } from './etcd/binary.js';
 import { programOf } from './programs/postmaster.js';
 import type { System } from './system.js';
@@ -45,13 +55,33 @@ export async function requireVersions(
   cluster: 'new' | 'existing' = 'new',
 ): Promise<string> {
   const problems = versionProblems(hostname(), await installedVersions(system, programs));
-  const refused = problems.filter(
-    ({ severity }) =>
-      severity === 'refused' || (severity === 'refused in a new cluster' && cluster === 'new'),
-  );
+  const refusing: readonly VersionSeverity[] =
+    cluster === 'new' ? ['refused', 'refused in a new cluster'] : ['refused'];
+  const refused = problems.filter(({ severity }) => refusing.includes(severity));
   if (refused.length > 0)
     throw new PgcmError('refused', refused.map(({ finding }) => describeFinding(finding)).join('. '));
   return problems.map(lineOf).join('');
+}
+
+/**
+ * Looks at the daemons that run now, as far as this host's role in etcd may read their keys.
+ * @throws PgcmError `refused` if one is older than the previous release
+ */
+export async function requireRecentDaemons(
+  etcd: Pick<Etcd, 'getPrefix'>,
+  signal: AbortSignal,
+): Promise<void> {
+  const old = new Set<string>();
+  for (const prefix of [keys.nodes, keys.proxies]) {
+    const { kvs } = await etcd.getPrefix(prefix, signal).catch(() => ({ kvs: [] }));
+    for (const { key, value } of kvs) {
+      const version = String(fieldsOf(value)?.['version']);
+      const isOld =
+        /^\d/.test(version) && version.localeCompare(PREVIOUS_RELEASE, 'en', { numeric: true }) < 0;
+      if (isOld) old.add(oneLine(key.slice(prefix.length)));
+    }
+  }
+  if (old.size > 0) throw tooOld([...old]);
 }
 
 function lineOf({ severity, finding }: VersionProblem): string {

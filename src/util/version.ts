@@ -3,6 +3,16 @@ import { PgcmError } from '../domain/errors.js';
 import { ifExists } from './files/if-exists.js';
 import { packageFile } from './files/package-root.js';
 
+/** The oldest release whose daemons may run beside this build's. package/preinst names it too. */
+export const PREVIOUS_RELEASE = '0.6.0';
+
+export const tooOld = (hosts: readonly string[]): PgcmError =>
+  new PgcmError(
+    'refused',
+    `pgcm on ${hosts.join(', ')} is older than ${PREVIOUS_RELEASE}, and cannot run beside this release. ` +
+      `Upgrade pgcm there to ${PREVIOUS_RELEASE} first, and run this command again`,
+  );
+
 /** The version from the installed package.json. */
 export async function version(signal: AbortSignal): Promise<string> {
   const path = packageFile('package.json');

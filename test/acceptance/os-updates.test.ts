@@ -12,6 +12,7 @@ import { eventually } from '../support/eventually.js';
 import { databaseHosts, primaryOf, sql, untilWell, Writers } from './installed-cluster.js';
 import { restartPooled } from './installed-endpoints.js';
 import { releasedPackage } from '../../playground/hosts/released-package.js';
+import { goThroughLastRelease } from './rolling-upgrade.js';
 import { updatedPostgresql } from './updated-postgresql.js';
 
 /** The last release in which an update of PostgreSQL broke the running server. */
@@ -78,6 +79,8 @@ describe('updates of the operating system, on hosts that an earlier release has 
       patient,
     );
     const writers = await startWriters();
+    await goThroughLastRelease(hosts, names);
+    await onAll(names, 'pgcm update-setup');
     for (const name of names) {
       await hosts.copy(await debianPackage(), name, '/root/pgcm.deb');
       await hosts.check(name, `${APT} install ./pgcm.deb`, patient);

@@ -8,6 +8,7 @@ import {
   debianPackage,
   type ReadmeHost,
 } from '../../playground/hosts/installed.js';
+import { lastRelease } from '../../playground/last-release.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
 import {
@@ -24,9 +25,25 @@ import { checkEndpoints } from './installed-endpoints.js';
 import { releasedPackage } from '../../playground/hosts/released-package.js';
 
 export interface Release {
+  /** The release that sets the cluster up. An older one is then upgraded to the last, without `pgcm update-setup`. */
   readonly commit: string;
   /** Whether the release came without the backport of PgBouncer. */
   readonly keepsDebiansPgbouncer: boolean;
+}
+
+/** Checks that the package of this checkout refuses these hosts, and installs the last release on them. */
+export async function goThroughLastRelease(hosts: Hosts, names: readonly ReadmeHost[]): Promise<void> {
+  const [current, last] = [await debianPackage(), await releasedPackage(lastRelease)];
+  const install = 'DEBIAN_FRONTEND=noninteractive apt-get install --yes ./pgcm.deb 2>&1';
+  for (const host of names) {
+    const before = await hosts.check(host, 'pgcm version');
+    await hosts.copy(current, host, '/root/pgcm.deb');
+    assert.match((await hosts.run(host, install, { timeoutMs: 300_000 })).stdout, /to 0\.6\.0 first/);
+    assert.equal(await hosts.check(host, 'pgcm version'), before);
+    await hosts.copy(last, host, '/root/pgcm.deb');
+    await hosts.check(host, install, { timeoutMs: 300_000 });
+    await untilWell(hosts, host);
+  }
 }
 
 export interface Upgraded {
@@ -78,6 +95,7 @@ export function rollingUpgrade({ commit, keepsDebiansPgbouncer }: Release, furth
     const writing: ReadmeHost[] = ['pg01', 'pg02', 'pg03', 'app1'];
     // In early releases, `pgcm join` returns before that host's PgBouncer has the logins.
     for (const host of writing) await eventually(() => logsIn(cluster(), host));
+    if (commit !== lastRelease) await goThroughLastRelease(hosts, writing);
     writers = await Writers.start(hosts, writing);
   });
   after(() => hosts?.end());
@@ -167,7 +185,9 @@ export function rollingUpgrade({ commit, keepsDebiansPgbouncer }: Release, furth
     await eventually(isReplaced, { limit: 60_000, every: 200, what: 'another member is the primary' });
     await cluster().start(lost);
     await untilWell(cluster(), lost);
-    await checkEndpoints(cluster(), lost);
+    // A host of the first release has only the pooled endpoint.
+    if (commit === lastRelease) await checkEndpoints(cluster(), lost);
+    else await eventually(() => logsIn(cluster(), lost));
     assert.equal(await sql(cluster(), 'app1', checksum), kept);
   });
 

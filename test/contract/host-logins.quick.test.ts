@@ -99,11 +99,11 @@ describe("the records of the hosts' roles, with the join service and a real etcd
     assert.equal((await stored()).isSharedClosed, true);
   });
 
-  it('an earlier release joins only as a database host, and only while the shared login works and no setting is encrypted', async () => {
+  it('release 0.6.0 joins only as a database host, and only while the shared login works and no setting is encrypted', async () => {
     await assert.rejects(joinApp('old', undefined, newKey(), {}), /Update pgcm on old/);
     const [{ id, secret }, ca] = [await site.newToken('database'), site.authority.cert];
     const joinAs = (name: string) => {
-      const versions = { postgres: ['17'], etcd: '3.5' };
+      const versions = { postgres: ['17'], etcd: '3.5', wantsTree: true };
       const request = { kind: 'database', id, secret, name, publicKey: publicKeyOf(newKey()), ...versions };
       return ask({ host, path: '/join' }, request, databaseAnswer, { ca }, forever);
     };

@@ -26,11 +26,6 @@ import { JoinSite } from './join-site.js';
 const host = '127.78.3.1';
 const latin1 = Buffer.from('# f\xfcr M\xfcller\r\nwork_mem = 8MB', 'latin1');
 
-/** How version 0.1.0 reads the files in the answer. */
-const releasedAnswer = z.object({
-  files: z.record(z.string().regex(/^[\w-][\w.-]*(\/[\w-][\w.-]*)?$/), z.string()),
-});
-
 describe("pgcm join copies PostgreSQL's configuration", () => {
   const scratch = mkdtempSync(join(tmpdir(), 'pgcm-join-files-'));
   const [root, original] = [join(scratch, 'host'), join(scratch, 'original')];
@@ -65,7 +60,7 @@ describe("pgcm join copies PostgreSQL's configuration", () => {
     }
   }
 
-  async function request<T>(shape: z.ZodType<T>, more: object = { wantsTree: true }): Promise<T> {
+  async function request<T>(shape: z.ZodType<T>): Promise<T> {
     const { id, secret } = await site.newToken('database');
     const body = {
       kind: 'database',
@@ -75,7 +70,7 @@ describe("pgcm join copies PostgreSQL's configuration", () => {
       secret,
       name: 'pg02',
       publicKey,
-      ...more,
+      wantsTree: true,
     };
     return ask({ host, path: '/join' }, body, shape, { ca: site.authority.cert }, forever);
   }
@@ -188,36 +183,15 @@ describe("pgcm join copies PostgreSQL's configuration", () => {
     await refused(/r\.conf is gone, or its name is not UTF-8/);
   });
 
-  it('to a host with version 0.1.0, as far as that version can take it', async () => {
-    create({
-      ...{
-        'postgresql.conf': "include_dir 'conf.d'",
-        'conf.d': '-> parts',
-        'parts/a.conf': '-> ../b.conf',
-        'b.conf': 'b',
-      },
-      ...{ 'parts/old/tuning.conf': 'c', 'with blank.conf': 'd', 'loop.conf': '-> loop.conf' },
-    });
-    const { files } = await request(releasedAnswer, {});
-    const expected = {
-      'postgresql.conf': "include_dir 'conf.d'",
-      'b.conf': 'b',
-      'conf.d/a.conf': 'b',
-      'parts/a.conf': 'b',
-    };
-    assert.deepEqual(files, expected);
-  });
-
-  it('from a host with version 0.1.0, but never to a place outside the folder', async () => {
+  it('never to a place outside the folder', async () => {
     create({ 'postgresql.conf': '' });
-    const released = { ...(await answerOnNewHost()), tree: undefined };
-    await copy(
-      databaseAnswer.parse({ ...released, files: { 'postgresql.conf': 'a', 'x/old/tuning.conf': 'ü' } }),
-    );
-    assert.deepEqual(listing(), ['conf.d d', 'postgresql.conf f', 'x d', 'x/old d', 'x/old/tuning.conf f']);
-    assert.equal(readFileSync(join(folder, 'x/old/tuning.conf'), 'utf8'), 'ü');
-    for (const name of ['../a.conf', '/a.conf', 'x/../../a.conf'])
-      assert.equal(databaseAnswer.safeParse({ ...released, files: { [name]: '' } }).success, false, name);
+    const answer = await answerOnNewHost();
+    const isRead = (path: string): boolean =>
+      databaseAnswer.safeParse({
+        ...answer,
+        tree: { entries: [{ kind: 'folder', path, mode: 0 }], elsewhere: [] },
+      }).success;
+    assert.deepEqual(['x/a', '../a', '/a', 'x/../../a'].map(isRead), [true, false, false, false]);
   });
 
   it('an answer that the new host cannot read is a message, not a stack trace', async () => {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { createServer, type Server } from 'node:https';
 import { after, before, describe, it } from 'node:test';
+import { z } from 'zod';
 import { hasCode } from '../../src/domain/errors.js';
 import { EtcdAdmin } from '../../src/adapters/etcd/admin.js';
 import { keylessIdentity } from '../../src/setup/join/app-names.js';
@@ -14,6 +15,7 @@ import { ask, findAuthority } from '../../src/setup/join/join-client.js';
 import { appAnswer, databaseAnswer, renewAnswer } from '../../src/setup/join/join-protocol.js';
 import { removeHost } from '../../src/setup/leave/remove.js';
 import type { Token } from '../../src/setup/join/tokens.js';
+import { requireRecentDaemons } from '../../src/setup/versions.js';
 import { FakeLog } from '../fakes/log.js';
 import { forever } from './etcd-support.js';
 import { JoinSite, listen } from './join-site.js';
@@ -38,14 +40,14 @@ describe('the join service, with a real etcd', () => {
     name: string,
     token: Token,
     more: object,
-    shape = databaseAnswer,
+    shape: z.ZodType = databaseAnswer,
   ): Promise<unknown> => {
     const ca = await findAuthority(host, token, forever);
     const { id, secret } = token;
     const request = { id, secret, name, publicKey: publicKeyOf(newKey()), ...more };
     return ask({ host, path: '/join' }, request, shape, { ca }, forever);
   };
-  const database = { kind: 'database', postgres: ['17', '15'], etcd: '3.5' };
+  const database = { kind: 'database', postgres: ['17', '15'], etcd: '3.5', wantsTree: true };
 
   it('gives a new database host the CA key and the secrets, so that this host can admit further hosts', async () => {
     const answer = await joinAs('pg02', await site.newToken('database'), database);
@@ -54,11 +56,54 @@ describe('the join service, with a real etcd', () => {
         authority: site.authority.cert,
         authorityKey: site.authority.key,
         secrets: site.secrets,
-        files: {},
+        tree: { entries: [], elsewhere: [] },
       },
       endpoints: site.servers.endpoints,
       namespace: '',
     });
+  });
+
+  it('answers a host of 0.6.0 with the field that it needs', async () => {
+    const released = z.object({ files: z.record(z.string(), z.string()) });
+    assert.deepEqual(await joinAs('pg06', await site.newToken('database'), database, released), {
+      files: {},
+    });
+  });
+
+  it('names the release to go through if either side runs 0.1.0', async () => {
+    const token = await site.newToken('database');
+    await refused(
+      joinAs('pg01', token, { ...database, wantsTree: undefined }),
+      /pgcm on pg01 is older than 0\.6\.0/,
+    );
+
+    const { cert, key, ca } = await site.issue(DATABASE_HOST);
+    const answer = { authority: ca, authorityKey: key, secrets: site.secrets, files: {}, endpoints: [] };
+    const old = createServer({ cert, key }, (_, response) => response.end(JSON.stringify(answer)));
+    await listen(old, stranger);
+    try {
+      const request = ask({ host: stranger, path: '/join' }, {}, databaseAnswer, { ca }, forever);
+      await refused(request, /pgcm on 127\.78\.0\.2 is older than 0\.6\.0/);
+    } finally {
+      await new Promise((resolve) => old.close(resolve));
+    }
+  });
+
+  it('pgcm join and pgcm update-setup name the running daemons from before 0.6.0', async () => {
+    const daemons = {
+      'nodes/a': '0.6.0',
+      'nodes/b': '0.10.0',
+      'nodes/c': '0.5.0',
+      'proxies/c': '0.5.0',
+      'proxies/d': '0.1.0',
+    };
+    await site.etcd.put('/pgcm/nodes/damaged', '{', forever);
+    for (const [key, version] of Object.entries(daemons))
+      await site.etcd.put(`/pgcm/${key}`, JSON.stringify({ version }), forever);
+    await refused(requireRecentDaemons(site.etcd, forever), /^pgcm on c, d is older than 0\.6\.0/);
+    const then = ['nodes/c', 'proxies/c', 'proxies/d'].map((key) => ({ delete: `/pgcm/${key}` }));
+    await site.etcd.repeatableTxn({ compare: [], then }, forever);
+    await requireRecentDaemons(site.etcd, forever);
   });
 
   it('refuses a host with a different PostgreSQL version or an older etcd, and says what to do', async () => {

@@ -3,15 +3,14 @@ import { mkdtempSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { parse } from 'smol-toml';
 import { newTemplate } from '../../src/setup/programs/bouncer.js';
 import { System } from '../../src/setup/system.js';
-import { withOptions } from '../../src/setup/update/config-merge.js';
 import { releasedTemplates } from '../../src/setup/update/released-template.js';
 import { readSiteFile, replaceSiteFile } from '../../src/setup/update/site-file.js';
 import { parseTemplate } from '../../src/setup/update/template-entries.js';
 import { mergeTemplate, type Merged, type MergeRequest } from '../../src/setup/update/template-merge.js';
 import { editable } from '../../src/util/files/editable-text.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import { forAll } from '../support/property.js';
 
 const old = `[databases]
@@ -153,6 +152,16 @@ describe("the update of a site's template", () => {
     assert.match(kept.join('\n'), /too few files[^]*\/ours\.ini sets client_tls_sslmode/);
   });
 
+  it('gives a template of 0.1.0 the reset between clients, and keeps its other settings', async () => {
+    const own = readFileSync(packageFile('templates/released/ac0a86a8.ini.template'), 'utf8');
+    const [released, wanted] = [await releasedTemplates('app', 5432), await newTemplate('app', 5432)];
+    const settings = (text: string): string[] => parseTemplate(text).entries.map((one) => one.text);
+    const updated = settings(merge(own, { released, wanted }).text);
+    const reset = ['server_reset_query_always = 1', 'server_reset_query = {{SessionReset}}'];
+    const kept = settings(own).filter((line) => !line.startsWith('logfile'));
+    assert.deepEqual(updated.toSorted(), [...kept, ...reset].sort());
+  });
+
   for (const host of ['database', 'app'] as const) {
     it(`gives a released ${host} host the settings of a new one`, async () => {
       const [released, today] = [await releasedTemplates(host, 5440), await newTemplate(host, 5440)];
@@ -169,24 +178,6 @@ describe("the update of a site's template", () => {
       assert.deepEqual(merge(today, { released, wanted: today }), { text: today, changed: [], kept: [] });
     });
   }
-});
-
-describe("the update of a site's config.toml", () => {
-  const configs = ['', '# no line break', '# Ours\r\nx = """\r\n# text\r\n"""\r\n', '[[output]]\nfile = "a"'];
-  for (const config of configs) {
-    it(`adds a top-level option to ${JSON.stringify(config)}, and changes nothing else`, () => {
-      const text = withOptions(config, { 'probe-port': 1 });
-      assert.deepEqual({ ...parse(text) }, { ...parse(config), 'probe-port': 1 });
-      assert.equal(
-        text.replace(config.includes('\r') ? 'probe-port = 1\r\n' : 'probe-port = 1\n', ''),
-        config,
-      );
-    });
-  }
-
-  it('leaves a byte order mark at the start', () => {
-    assert.equal(withOptions('\uFEFFa = 1\n', { 'probe-port': 1 }), '\uFEFFprobe-port = 1\na = 1\n');
-  });
 });
 
 describe('a file that the update replaces', () => {

@@ -13,6 +13,7 @@ import { System } from '../../setup/system.js';
 import { planClosing, type Closing } from '../../setup/update/access.js';
 import { planUpdate, type FileUpdate } from '../../setup/update/plan.js';
 import { updateSteps } from '../../setup/update/steps.js';
+import { requireRecentDaemons } from '../../setup/versions.js';
 import { requireYes } from '../confirm.js';
 import type { Command } from '../context.js';
 import { asThisProxy, describeRefused } from '../roles/own-role.js';
@@ -35,9 +36,11 @@ export const run: Command<'update-setup'> = async (context) => {
   }
   const files = await planUpdate(system, signal);
   const askPrimary = async (): ReturnType<typeof rulesOfPrimary> => {
-    const etcd = await openEtcd(files.options, silentLog);
-    return rulesOfPrimary(etcd, files.options, signal).finally(() => etcd.close());
+    const own = await openEtcd(files.options, silentLog);
+    return rulesOfPrimary(own, files.options, signal).finally(() => own.close());
   };
+  const etcd = await openEtcd(files.options, silentLog);
+  await requireRecentDaemons(etcd, signal).finally(() => etcd.close());
   const closing = await planClosing({ plan: files, system, askPrimary, signal });
   const role = await planOwnRole(asThisProxy(files.options, system, signal), note);
   const { plan, obstacle = role.obstacle } = closing;

@@ -5,6 +5,7 @@ import type { z } from 'zod';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
+import { tooOld } from '../../util/version.js';
 import { DATABASE_HOST } from '../certificates/certificates.js';
 import { jsonIn, refusal } from './join-protocol.js';
 import { ports } from '../places.js';
@@ -75,6 +76,8 @@ export async function ask<T>(
     const { data, error } = answer.safeParse(value);
     if (error === undefined) return data;
     const where = error.issues[0]?.path.join('.') ?? '';
+    // Only release 0.1.0 lacks this field. `requireRecentDaemons` finds the later ones.
+    if (where === 'namespace') throw tooOld([host]);
     throw new PgcmError(
       'refused',
       `this host does not understand the answer of ${host}${where && ` (field ${where})`}. Install the same version of pgcm on both hosts`,

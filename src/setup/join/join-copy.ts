@@ -10,7 +10,7 @@ import { inParent, type System } from '../system.js';
 
 const owner = 'postgres:postgres';
 
-type Configuration = Pick<DatabaseAnswer, 'secrets' | 'tree' | 'files'>;
+type Configuration = Pick<DatabaseAnswer, 'secrets' | 'tree'>;
 
 /** @throws PgcmError `refused` if PostgreSQL could not start here, because it needs a file that is not copied */
 export async function requireFilesElsewhere({ secrets, tree }: Configuration, via: string): Promise<void> {
@@ -31,7 +31,7 @@ export async function requireFilesElsewhere({ secrets, tree }: Configuration, vi
  */
 export async function copyConfiguration(
   system: Pick<System, 'run' | 'write' | 'folder'>,
-  { secrets: { place }, tree, files }: Configuration,
+  { secrets: { place }, tree }: Configuration,
   report: (text: string) => void,
 ): Promise<void> {
   const top = dirname(place.configFile);
@@ -40,7 +40,7 @@ export async function copyConfiguration(
   // Root must not write through a link, because the user postgres may have made it.
   const realFolders = new Set([top]);
   const kept: string[] = [];
-  for (const entry of tree?.entries ?? entriesOf(files)) {
+  for (const entry of tree?.entries ?? []) {
     const path = join(top, entry.path);
     if (!realFolders.has(dirname(path))) continue;
     if ((await ifExists(lstat(path))) === undefined) await create(system, path, entry);
@@ -73,22 +73,4 @@ async function differs(path: string, entry: ConfigEntry): Promise<boolean> {
   if (found.isSymbolicLink()) return (await readlink(path)) !== entry.target;
   if (entry.kind !== 'file') return entry.kind === 'link' || !found.isDirectory();
   return !found.isFile() || (await readGuarded(path)).toString('base64') !== entry.content;
-}
-
-/** Converts the answer of version 0.1.0, which has no folders. */
-function entriesOf(files: DatabaseAnswer['files']): readonly ConfigEntry[] {
-  // conf.d must exist even if it is empty, because Debian's postgresql.conf names it in include_dir.
-  const folders = new Set(['conf.d']);
-  for (const name of Object.keys(files)) {
-    for (const { index } of name.matchAll(/\//g)) folders.add(name.slice(0, index));
-  }
-  return [
-    ...[...folders].map((path): ConfigEntry => ({ kind: 'folder', path, mode: 0o755 })),
-    ...Object.entries(files).map(([path, text]): ConfigEntry => ({
-      kind: 'file',
-      path,
-      mode: 0o640,
-      content: Buffer.from(text).toString('base64'),
-    })),
-  ];
 }

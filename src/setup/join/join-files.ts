@@ -170,25 +170,3 @@ class Reader {
       throw new Error(`${this.#folder} exceeds the limit of ${MOST_PATHS} files`);
   }
 }
-
-/**
- * The files in the form of version 0.1.0, which knows only text, and rejects the whole answer if a name is unusual or
- * lies more than one folder deep.
- */
-export function plainFiles({ configFile }: Place, { entries }: ConfigTree): Readonly<Record<string, string>> {
-  const folder = dirname(configFile);
-  const byPath = new Map(entries.map((entry) => [join(folder, entry.path), entry]));
-  const files = new Map<string, string>();
-  const visit = (name: string, path: string, links: readonly string[]): void => {
-    const entry = byPath.get(path);
-    if (links.includes(path) || !/^[\w-][\w.-]*(\/[\w-][\w.-]*)?$/.test(name)) return;
-    if (entry?.kind === 'file') files.set(name, Buffer.from(entry.content, 'base64').toString());
-    if (entry?.kind === 'link') visit(name, resolve(dirname(path), entry.target), [...links, path]);
-    if (entry?.kind !== 'folder' || name.includes('/')) return;
-    for (const child of childrenOf(path)) visit(join(name, basename(child)), child, []);
-  };
-  const childrenOf = (parent: string): string[] =>
-    [...byPath.keys()].filter((path) => dirname(path) === parent);
-  for (const path of childrenOf(folder)) visit(basename(path), path, []);
-  return Object.fromEntries(files);
-}

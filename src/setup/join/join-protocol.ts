@@ -7,8 +7,8 @@ const name = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/);
 const version = z.string().regex(/^[\d.]+$/);
 /** The client URLs of etcd. Empty if the cluster uses an external etcd, which pgcm did not create. */
 const endpoints = z.array(z.string().regex(/^https:\/\/[\d.]+:\d+$/)).readonly();
-/** The option `etcd-namespace` of the cluster. Earlier releases omit it. */
-const namespace = z.string().max(1_000).optional();
+/** The option `etcd-namespace` of the cluster. */
+const namespace = z.string().max(1_000);
 
 /** Release 0.6.0 and earlier omit this, and need the shared login of PostgreSQL. */
 const takesOwnRole = z.boolean().optional();
@@ -24,7 +24,7 @@ export const joinRequest = z.discriminatedUnion('kind', [
     /** The major versions of PostgreSQL that are installed on the new host. */
     postgres: z.array(version),
     etcd: version,
-    /** Whether the new host understands `tree` in the answer. Version 0.1.0 does not. */
+    /** Release 0.6.0 sends `tree` only if this is set. */
     wantsTree: z.boolean().optional(),
     /** A witness runs only etcd. As a member of etcd, it has the rights of a database host. */
     isWitness: z.boolean().optional(),
@@ -75,10 +75,8 @@ export const databaseAnswer = z.object({
   authority: pem,
   authorityKey: pem,
   secrets: clusterSecrets,
-  /** PostgreSQL's configuration, if it is outside the data directory. */
+  /** PostgreSQL's configuration, if it is outside the data directory. Release 0.6.0 sends a witness none. */
   tree: configTree.optional(),
-  /** The names and contents of these files instead, if one of the two hosts runs version 0.1.0. */
-  files: z.record(innerPath, z.string()),
   endpoints,
   namespace,
 });

@@ -10,7 +10,7 @@ import { enrolHost } from './enrolment.js';
 import { appIdentity, isAppIdentity, keyHash } from './app-names.js';
 import { sign, type Authority } from '../certificates/certificates.js';
 import type { ClusterSecrets } from '../certificates/cluster-secrets.js';
-import { plainFiles, readConfigTree } from './join-files.js';
+import { readConfigTree } from './join-files.js';
 import {
   joinRequest,
   jsonIn,
@@ -31,6 +31,7 @@ import { operationKeys } from '../../adapters/etcd/stores/keys.js';
 import { SEALED } from '../../domain/operations/spec-secrets.js';
 import { EtcdLoginStore } from '../../adapters/etcd/stores/hosts/login-store.js';
 import { isServed } from '../../domain/cluster/host-logins.js';
+import { tooOld } from '../../util/version.js';
 import { grantWish, setServed, type LoginOwner, type LoginWish } from '../roles/logins.js';
 
 export interface JoinServiceOptions extends EtcdAccess {
@@ -141,17 +142,16 @@ async function admit(
   const endpoints = await endpointsOf(options, signal);
   const text = `${name} joins as ${kind === 'app' ? 'an application host' : 'a database host'}`;
   if (request.kind === 'database') {
-    const files =
-      request.wantsTree === true ? { files: {}, tree } : { files: plainFiles(secrets.place, tree) };
     const body: DatabaseAnswer = {
       authority: authority.cert,
       authorityKey: authority.key,
       secrets,
-      ...files,
+      tree,
       endpoints,
       namespace,
     };
-    return { text, body };
+    // Release 0.6.0 rejects an answer without `files`.
+    return { text, body: { ...body, files: {} } };
   }
   const { serves } = await grantWish(options, asApp(), {}, signal);
   const subject = { commonName: asApp().identity, addresses: [] };
@@ -178,6 +178,7 @@ async function requireOwnRole(
   if (request.takesOwnRole === true) return;
   if (request.kind === 'database') {
     if (request.isWitness === true) return;
+    if (request.wantsTree !== true) throw tooOld([request.name]);
     // That release would also write an encrypted value into PostgreSQL's files as it is.
     const hasSealed = (await etcd.get(operationKeys.spec, signal)).kv?.value.includes(SEALED) === true;
     if (!hasSealed && !(await new EtcdLoginStore(etcd).isSharedClosed(signal))) return;

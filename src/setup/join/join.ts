@@ -24,7 +24,7 @@ import type { Token } from './tokens.js';
 import { sortDifference } from '../../domain/checks/sort-order.js';
 import { sortVersionsOf } from '../../adapters/postgres/data/collations.js';
 import { programOf } from '../programs/postmaster.js';
-import { requireVersions } from '../versions.js';
+import { requireRecentDaemons, requireVersions } from '../versions.js';
 import { fitSettings, hasStatistics, sizeOfService } from '../programs/postgres-size.js';
 import { KEPT_SETTINGS } from '../takeover/certificate.js';
 import { statePath } from '../../util/files/state-paths.js';
@@ -125,6 +125,7 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
       run: async () => {
         await withEtcd(joined().endpoints, given, async (etcd) => {
           if (externalEtcd !== undefined) await answers(etcd, signal);
+          await requireRecentDaemons(etcd, signal);
           if (!(await wasRemoved({ etcd, log, signal }, system))) return;
           const advice = 'Run pgcm leave on this host, and then join again';
           throw new PgcmError('refused', `${host.name} was removed from the cluster. ${advice}`);

@@ -38,11 +38,11 @@ export async function requireOwnKeys(
 }
 
 /**
- * @param wanted the namespace of the cluster. Earlier releases do not tell it.
+ * @param wanted the namespace of the cluster.
  * @throws PgcmError `refused`
  */
-export function requireSameNamespace(given: string, wanted: string | undefined, via: string): void {
-  if (wanted === undefined || given === wanted) return;
+export function requireSameNamespace(given: string, wanted: string, via: string): void {
+  if (given === wanted) return;
   const advice = wanted === '' ? 'without --cluster and --etcd-namespace' : `with ${namespaceFlag(wanted)}`;
   throw new PgcmError(
     'refused',

@@ -4,6 +4,7 @@ import { stopDebiansEtcd, withEtcd } from '../programs/etcd.js';
 import { joinEtcd, survivalNote } from '../programs/etcd-members.js';
 import { installedEtcd, installedPostgres } from '../host.js';
 import { signOwnCertificate } from '../certificates/identity.js';
+import { requireRecentDaemons } from '../versions.js';
 import { askToJoin, type JoinOptions } from './join.js';
 import { databaseAnswer } from './join-protocol.js';
 import { handOverEtcd } from '../leave/leave-etcd.js';
@@ -48,6 +49,7 @@ export function witnessSteps(given: JoinOptions, note: (text: string) => void): 
     {
       what: 'add this host to etcd, which remembers who the primary is',
       run: async () => {
+        await withEtcd(endpoints, given, (etcd) => requireRecentDaemons(etcd, signal));
         await stopDebiansEtcd(system);
         if (!(await withEtcd(endpoints, given, (etcd) => joinEtcd(etcd, given)))) {
           const why = 'etcd already has three members, so the cluster needs no witness';

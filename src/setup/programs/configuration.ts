@@ -95,7 +95,7 @@ export function withEndpoints(config: string, endpoints: readonly string[]): str
   return withList(config, 'etcd-endpoints', endpoints);
 }
 
-export function toToml(settings: OptionValues, header = ''): string {
+function toToml(settings: OptionValues, header = ''): string {
   const lines = Object.entries(settings).map(([name, value]) => {
     const { kind } = declaration(name as OptionName);
     const reading = kind.readToml(value);

@@ -123,7 +123,7 @@ async function takeSeat(admin: EtcdAdmin, given: InitOptions): Promise<readonly 
   return members;
 }
 
-/** The join service checks names too, but not in version 0.1.0. */
+/** The join service checks only the name, and not the address. */
 function refuseRival(members: readonly EtcdMember[], host: Host): void {
   const rival = members.find(
     (member) => member.name !== '' && isOf(host, member) !== (member.name === host.name),

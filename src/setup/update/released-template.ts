@@ -11,23 +11,20 @@ client_tls_key_file = /etc/pgcm/tls/${name}.key`;
 
 /**
  * The templates that `pgcm init` and `pgcm join` wrote in each release. They tell a default from a change by the site.
- * This is a record of the past, so it shares no code with bouncerTemplate(). Never edit an entry: only add new ones.
+ * This is a record of the past, so it shares no code with bouncerTemplate().
  * @param port the port of PostgreSQL
  */
 export async function releasedTemplates(host: 'database' | 'app', port: number): Promise<readonly string[]> {
-  const written = async (commit: string, tls: string): Promise<string> =>
-    (await readGuarded(packageFile('templates', 'released', `${commit}.ini.template`)))
-      .toString()
-      .replace('\napp = host={{.Host}} port=5432 dbname=app', `\n* = host={{.Host}} port=${port}`)
-      .replace('{{/each}} port=5432', `{{/each}} port=${port}`)
-      .replace('listen_addr = *', `listen_addr = ${host === 'app' ? 'localhost' : '*'}`)
-      .replace('server_tls_sslmode = prefer', 'server_tls_sslmode = verify-full')
-      .replace(
-        ';server_tls_ca_file = /etc/pgbouncer/postgres-ca.crt',
-        `server_tls_ca_file = /etc/pgcm/tls/ca.crt${tls}`,
-      );
-  const first = await written('ac0a86a8', host === 'app' ? '' : clientTls('postgres'));
-  // Releases 0.2.0 to 0.6.0. Since 0.3.0, there is no logfile.
-  const second = await written('40fa8987', clientTls(host === 'app' ? 'localhost' : 'postgres'));
-  return [first, second, second.replace(/^logfile = .*\n/m, '')];
+  const written = (await readGuarded(packageFile('templates', 'released', '40fa8987.ini.template')))
+    .toString()
+    .replace('\napp = host={{.Host}} port=5432 dbname=app', `\n* = host={{.Host}} port=${port}`)
+    .replace('{{/each}} port=5432', `{{/each}} port=${port}`)
+    .replace('listen_addr = *', `listen_addr = ${host === 'app' ? 'localhost' : '*'}`)
+    .replace('server_tls_sslmode = prefer', 'server_tls_sslmode = verify-full')
+    .replace(
+      ';server_tls_ca_file = /etc/pgbouncer/postgres-ca.crt',
+      `server_tls_ca_file = /etc/pgcm/tls/ca.crt${clientTls(host === 'app' ? 'localhost' : 'postgres')}`,
+    );
+  // Release 0.2.0, and 0.3.0 to 0.6.0. A template of 0.1.0 gets the reset that it lacks, and keeps its other values.
+  return [written, written.replace(/^logfile = .*\n/m, ''), written.replace(/^server_reset_query.*\n/gm, '')];
 }

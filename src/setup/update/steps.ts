@@ -1,24 +1,15 @@
 import { stat } from 'node:fs/promises';
 import { hostname } from 'node:os';
-import { describeError, hasCode } from '../../domain/errors.js';
 import { ConsoleClient, type ConsoleRow } from '../../adapters/pgbouncer/console-connection.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { installDropIn, startEndpoint } from '../programs/bouncer.js';
 import { guardStep } from '../debian/update.js';
 import { pooledEndpoint } from '../programs/endpoints.js';
-import { signLocalCertificate } from '../certificates/identity.js';
-import { places } from '../places.js';
 import { insist, type Step } from '../steps.js';
 import type { System } from '../system.js';
 import type { Closing } from './access.js';
 import type { FileUpdate, UpdatePlan } from './plan.js';
-import {
-  clearUserTimeout,
-  mainPid,
-  pooledConsole,
-  protectFromOomKiller,
-  raiseFileLimit,
-} from './running-bouncer.js';
+import { mainPid, pooledConsole } from './running-bouncer.js';
 import { replaceSiteFile } from './site-file.js';
 import { parseTemplate } from './template-entries.js';
 
@@ -36,33 +27,9 @@ const isChanged = ({ file, text }: FileUpdate): boolean => text !== file.text;
 /** The steps of `pgcm update-setup`. None of them restarts a PgBouncer that runs. */
 export async function updateSteps(given: Update): Promise<readonly Step[]> {
   const { plan, closing, system, note, signal } = given;
-  const certificate: Step = {
-    what: `make sure that PgBouncer has a certificate for its clients: ${places.localCert}`,
-    run: async () => {
-      await signLocalCertificate(system, signal);
-    },
-  };
-  // This comes before the template, which admits more clients.
-  const limit: Step = {
-    what: 'let PgBouncer open enough files, without a restart',
-    run: async () => {
-      await installDropIn(system);
-      const pid = await mainPid(system, pooledEndpoint.unit);
-      if (pid !== undefined) await raiseFileLimit(system, pid);
-    },
-  };
-  const protect: Step = {
-    what: 'protect PgBouncer from the OOM killer, without a restart',
-    run: async () => {
-      const pid = await mainPid(system, pooledEndpoint.unit);
-      if (pid === undefined) return;
-      await protectFromOomKiller(system, pooledEndpoint.unit, pid).catch((error: unknown) => {
-        if (!hasCode(error, 'unavailable')) throw error;
-        note(
-          `PgBouncer on ${hostname()} gets its protection from the OOM killer at its next start, unless a container forbids that (${describeError(error)})`,
-        );
-      });
-    },
+  const dropIn: Step = {
+    what: 'update the drop-in of pgbouncer.service, without a restart',
+    run: () => installDropIn(system),
   };
   const write = ({ file, text }: FileUpdate): Step => ({
     what: `update ${file.path}, and keep a copy`,
@@ -76,9 +43,8 @@ export async function updateSteps(given: Update): Promise<readonly Step[]> {
   };
   const files = [plan.template, plan.config].filter(isChanged);
   return [
-    ...(plan.host === 'app' ? [certificate] : [guardStep(system, note)]),
-    limit,
-    protect,
+    ...(plan.host === 'app' ? [] : [guardStep(system, note)]),
+    dropIn,
     ...closing.before,
     ...files.map(write),
     ...(files.length > 0 || (await isProxyBehind(given)) ? [restart] : []),
@@ -120,13 +86,6 @@ async function settle({ plan: { options, template }, system, note, signal }: Upd
   await insist(`waiting until PgBouncer on ${hostname()} has reloaded`, 30_000, hasReloaded, advice, signal);
   const later = 'at the next restart of pgbouncer.service, which disconnects its clients';
   for (const { key } of rows.filter(isPending)) note(`The new ${String(key)} takes effect ${later}`);
-  if (!rows.some(({ key, value }) => key === 'tcp_user_timeout' && Number(value) === 0)) return;
-  await clearUserTimeout(system, pid).catch((error: unknown) => {
-    if (!hasCode(error, 'unavailable')) throw error;
-    note(
-      `If PgBouncer was started with tcp_user_timeout, that setting ends only ${later} (${describeError(error)})`,
-    );
-  });
 }
 
 /** The settings of a template that have a number as their value. */

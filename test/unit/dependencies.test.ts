@@ -9,10 +9,10 @@ interface Locked {
   readonly dependencies?: Readonly<Record<string, string>>;
 }
 
-const json = <T>(name: string): T => JSON.parse(readFileSync(packageFile(name), 'utf8')) as T;
+const json = (name: string): unknown => JSON.parse(readFileSync(packageFile(name), 'utf8'));
 
-const bundled = json<readonly string[]>('dist/libraries.json');
-const { packages } = json<{ packages: Readonly<Record<string, Locked>> }>('package-lock.json');
+const bundled = json('dist/libraries.json') as readonly string[];
+const { packages } = json('package-lock.json') as { packages: Readonly<Record<string, Locked>> };
 
 it('a production audit sees each library in the bundle', () => {
   assert.ok(bundled.includes('node_modules/pg'));
@@ -23,7 +23,7 @@ it('a production audit sees each library in the bundle', () => {
 });
 
 it('each of the dependencies is in the bundle', () => {
-  const names = Object.keys(json<Locked>('package.json').dependencies ?? {});
+  const names = Object.keys((json('package.json') as Locked).dependencies ?? {});
   assert.deepEqual(names, Object.keys(packages['']?.dependencies ?? {}));
   assert.deepEqual(
     names.filter((name) => !bundled.includes(`node_modules/${name}`)),

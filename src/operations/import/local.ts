@@ -39,10 +39,6 @@ const SETTLE_PATIENCE: Milliseconds = 20_000;
 
 const MAX_STEPS = 150;
 
-/** Warnings have room of their own, so that a long list of differences does not hide them. */
-const fitsRecord = (step: string, at: number): boolean =>
-  at < (step.startsWith('Warning:') ? 2 : 1) * MAX_STEPS;
-
 const TARGETS: { readonly [Action in ImportAction]?: ImportSide } = { switch: 'cluster', back: 'source' };
 
 const WAY_OUT: Readonly<Record<ImportSide, string>> = {
@@ -257,15 +253,20 @@ export class LocalImport {
     return [result, `${why}. The clients stay on the ${state.side}`];
   }
 
-  #voiceOf(id: string, signal: AbortSignal): Pick<ImportTask, 'say' | 'progress'> {
+  #voiceOf(id: string, signal: AbortSignal): Pick<ImportTask, 'say' | 'warn' | 'progress'> {
     let shown = { what: '', waitsFor: '', at: 0 };
+    const tell = (lines: readonly string[], most: number): Promise<void> =>
+      this.#store.tell(
+        id,
+        ({ steps }) => ({
+          steps: [...steps, ...lines.slice(0, Math.max(0, most - steps.length)).map(oneLine)],
+          waitsFor: '',
+        }),
+        signal,
+      );
     return {
-      say: (...lines) =>
-        this.#store.tell(
-          id,
-          ({ steps }) => ({ steps: [...steps, ...lines.map(oneLine)].filter(fitsRecord), waitsFor: '' }),
-          signal,
-        ),
+      say: (...lines) => tell(lines, MAX_STEPS),
+      warn: (...lines) => tell(lines, 2 * MAX_STEPS),
       progress: async (what, share) => {
         const waitsFor =
           share === undefined ? what : `${what} (about ${Math.min(99, Math.floor(share * 100))} %)`;

@@ -54,7 +54,8 @@ export class Readiness {
         await equipWorker(flow.to, database);
       await voidUnwitnessed(task, flow);
       for (const text of await this.#allDifferences(flow)) this.#named.add(text);
-      await say(...(await hiddenSettings(task, database)), ...(await disputedSettings(task, database)));
+      await task.warn(...(await hiddenSettings(task, database)));
+      await say(...(await disputedSettings(task, database)));
       const roles = await untouchableIn(from, database);
       if (roles.length > 0)
         problems.push(

@@ -22,6 +22,8 @@ export interface ImportTask extends ImportServers {
   readonly pauser: () => Pauser;
   readonly signal: AbortSignal;
   readonly say: (...lines: readonly string[]) => Promise<void>;
+  /** Warnings have room of their own in the record, so that a long list of differences does not hide them. */
+  readonly warn: ImportTask['say'];
   /** Shows what the operation waits for. Never fails. */
   readonly progress: (what: string, share?: number) => Promise<void>;
 }

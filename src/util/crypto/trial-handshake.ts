@@ -15,6 +15,12 @@ import { certificatesOfPem, hasIssued, isRoot } from './chains.js';
 
 const TIMEOUT: Milliseconds = 60_000;
 
+export interface HandshakeProblem {
+  /** What has to be replaced. */
+  readonly about: 'key' | 'chain';
+  readonly text: string;
+}
+
 /**
  * @param chain the certificate of `key`, and then the CAs above it. The client trusts the top of it. Dates do not count.
  * @returns why a server or a client cannot use them, or undefined
@@ -23,7 +29,7 @@ export async function handshakeProblem(
   chain: string,
   key: string,
   signal: AbortSignal,
-): Promise<string | undefined> {
+): Promise<HandshakeProblem | undefined> {
   const all = certificatesOfPem(chain);
   const tops = all.filter((one) => isRoot(one) || !all.some((other) => hasIssued(other, one)));
   const files = {
@@ -46,7 +52,7 @@ async function serveAndConnect(
   file: (name: string) => string,
   hasIssuers: boolean,
   signal: AbortSignal,
-): Promise<string | undefined> {
+): Promise<HandshakeProblem | undefined> {
   const socket = file('socket');
   const ending = new AbortController();
   const forward = (): void => ending.abort();
@@ -71,7 +77,7 @@ async function serveAndConnect(
     const ended = await Promise.race([listening, server]);
     if (ended !== undefined) {
       if (/SSL routines|x509 certificate routines/.test(ended.stderr))
-        return `a server cannot load it (${reasonIn(ended.stderr)})`;
+        return { about: 'key', text: `a server cannot load it (${reasonIn(ended.stderr)})` };
       throw new PgcmError(
         'unavailable',
         `starting openssl s_server for a trial handshake: ${reasonIn(ended.stderr)}`,
@@ -89,7 +95,7 @@ async function systemClientProblem(
   socket: string,
   trusted: string,
   signal: AbortSignal,
-): Promise<string | undefined> {
+): Promise<HandshakeProblem | undefined> {
   const trust = ['-CAfile', trusted, '-no-CApath', '-no-CAstore', '-partial_chain', '-no_check_time'];
   const args = ['s_client', '-brief', '-unix', socket, '-verify_return_error', ...trust];
   const { status, stderr } = await exec('openssl', args, {
@@ -101,11 +107,11 @@ async function systemClientProblem(
   const rejection = /^verify error:num=\d+:(.*)/m.exec(stderr)?.[1];
   return rejection === undefined
     ? noAgreement(reasonIn(stderr))
-    : `a client rejects the chain (${rejection})`;
+    : { about: 'chain', text: `a client rejects the chain (${rejection})` };
 }
 
 /** A new OpenSSL agrees with itself on keys that older clients lack. */
-function ownClientProblem(path: string): Promise<string | undefined> {
+function ownClientProblem(path: string): Promise<HandshakeProblem | undefined> {
   return new Promise((resolve) => {
     const client = connect({ path, rejectUnauthorized: false }, () => {
       client.destroy();
@@ -115,8 +121,10 @@ function ownClientProblem(path: string): Promise<string | undefined> {
   });
 }
 
-const noAgreement = (reason: string): string =>
-  `a server and a client agree on no way to use its key (${reason})`;
+const noAgreement = (reason: string): HandshakeProblem => ({
+  about: 'key',
+  text: `a server and a client agree on no way to use its key (${reason})`,
+});
 
 /** OpenSSL prints THREAD:error:CODE:LIBRARY:FUNCTION:REASON:FILE:LINE. */
 const reasonIn = (text: string): string => /:error:\w+:[^:]*:[^:]*:([^:]+)/.exec(text)?.[1] ?? text.trim();

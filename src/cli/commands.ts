@@ -140,9 +140,9 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     statuses: usual,
   },
   'update-setup': {
-    summary: 'give this host the endpoints and defaults of a new release',
+    summary: 'give this host the defaults of a new release',
     about: [
-      'Run this command on each host after an upgrade of pgcm. It turns on the session and read-only endpoints, and ' +
+      'Run this command on each host after an upgrade of pgcm. It starts the endpoints that are configured, and ' +
         "updates the settings in PgBouncer's template that still have the default of an earlier release. Your own " +
         'changes stay. The command lists what it changes and what it keeps, and leaves a copy beside each file. Needs root.',
       "It also makes PgBouncer check the cluster's access rules, and demands TLS from clients that are not local. For " +

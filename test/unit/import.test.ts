@@ -19,7 +19,7 @@ import type { WorldOf } from '../../src/operations/planning.js';
 import { parseSource } from '../../src/operations/import/source/uri.js';
 import { jobsIn, jobInWay } from '../../src/domain/operations/jobs.js';
 import { workerErrors } from '../../src/adapters/postgres/process/log-reasons.js';
-import { isAbout } from '../../src/operations/import/tables/workers.js';
+import { isAbout } from '../../src/adapters/postgres/import/worker-errors.js';
 
 const STATE: ImportState = {
   ...{ id: '0123abcd', access: 'import-1', stage: 'ready', side: 'source', listed: ['app'] },

@@ -12,8 +12,6 @@ import {
 import { PoolKeeper } from '../../src/proxy/pools/pool-keeper.js';
 import { newTemplate } from '../../src/setup/programs/bouncer.js';
 import { withConnectionSlots } from '../../src/setup/init/connection-slots.js';
-import { whyNoPoolLimit } from '../../src/setup/update/pool-limit.js';
-import { releasedTemplates } from '../../src/setup/update/released-template.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -196,19 +194,5 @@ describe('the limit in the setup', () => {
     const perHost = number('max_db_connections', await newTemplate('app', 5432)) + 50 + 2;
     assert.ok(5 * perHost + 5 <= number('max_connections') - number('reserved_connections') - 3);
     assert.doesNotMatch(withConnectionSlots('max_connections = 100\n', 15), /reserved_connections/);
-  });
-
-  it('is added to a released template, unless the site has sized its pools or uses more', async () => {
-    const [released = ''] = await releasedTemplates('app', 5432);
-    assert.equal(whyNoPoolLimit([released], 40, 40), undefined);
-    assert.match(whyNoPoolLimit([released], 41, 40) ?? '', /has 41 connections/);
-    for (const line of [
-      'default_pool_size=200',
-      'shop = host=a pool_size=50',
-      'max_user_connections = 90',
-      'pool_mode = session',
-    ]) {
-      assert.match(whyNoPoolLimit([released, line], 0, 40) ?? '', /sized the pools yourself/, line);
-    }
   });
 });

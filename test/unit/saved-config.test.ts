@@ -6,7 +6,6 @@ import { UsageError } from '../../src/config/load.js';
 import { declaration, flagNames, options } from '../../src/config/options.js';
 import { commandNames, type CommandName } from '../../src/config/options/commands.js';
 import { readTomlFile } from '../../src/config/toml-file.js';
-import { withOptions } from '../../src/setup/update/config-merge.js';
 import { load, problemsOf, temporaryFile } from '../support/config.js';
 
 const never = new AbortController().signal;
@@ -90,13 +89,6 @@ describe('the saved output of show-config', () => {
     assert.equal(await originIn(stdout.replace(/.*\n(?=lock-timeout = )/, '')), 'file');
     const mistyped = stdout.replace('lock-timeout = "5s"', 'lock-timeout = 5');
     assert.match(String(await problemsOf({ toml: mistyped })), /lock-timeout: 5 has no unit/);
-  });
-
-  it('lets update-setup turn an endpoint on', async () => {
-    const toml = withOptions((await show('')).stdout, { 'pgbouncer-session-port': 6433 });
-    const { config, origins } = await load({ toml });
-    assert.equal(config['pgbouncer-session-port'], 6433);
-    assert.deepEqual([...origins.keys()], ['pgbouncer-session-port', 'config-file']);
   });
 
   it('comes with a warning about each secret of the file, which it lacks', async () => {

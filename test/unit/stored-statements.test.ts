@@ -4,20 +4,17 @@ import { uncoded } from '../../src/domain/problems/problem.js';
 import { describeTransaction } from '../../src/checks/findings/transactions.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { Statement, withoutStatements } from '../../src/domain/checks/statements.js';
-import type { Etcd } from '../../src/adapters/etcd/client/client.js';
 import { switchoverReport } from '../../src/adapters/etcd/stores/switchover/history-store.js';
 import {
   clusterSpec,
   journalEntry,
   operationRecord,
 } from '../../src/adapters/etcd/stores/operations/operation-records.js';
-import { scrubHistory, scrubJournal } from '../../src/adapters/etcd/stores/scrub.js';
 import { reportOf } from '../fakes/history.js';
 import { operationOf } from '../support/operations.js';
 import { healthPage } from '../../src/adapters/telemetry/pages.js';
 
 const at = '2030-01-01T00:00:00Z';
-const never = new AbortController().signal;
 
 const blocker = (query: string): string =>
   describeTransaction({
@@ -117,29 +114,5 @@ describe('what is stored in etcd', () => {
       switchoverReport.parse(value, 'key').message,
       /^pid 7 .* active: \(the statement is hidden\)$/,
     );
-  });
-
-  it('is scrubbed once, and the journal keeps its order', async () => {
-    const values = [{ text: 'first' }, { text: released, unknown: 1 }, { text: 'last' }];
-    const written: string[] = [];
-    const etcd = {
-      getPrefix: () =>
-        Promise.resolve({
-          kvs: values.map((one, i) => ({
-            key: String(i),
-            modRevision: BigInt(i),
-            value: Buffer.from(JSON.stringify(one)),
-          })),
-        }),
-      repeatableTxn({ then: [write] }: { then: [{ put: string; value: string }] }) {
-        written.push(write.put);
-        values[Number(write.put)] = JSON.parse(write.value) as (typeof values)[number];
-        return Promise.resolve({ succeeded: true });
-      },
-    } as unknown as Etcd;
-    await scrubJournal(etcd, never);
-    await scrubHistory(etcd, never);
-    assert.deepEqual(written, ['1', '2']);
-    assert.deepEqual(values[1], { text: withoutStatements(released), unknown: 1 });
   });
 });

@@ -62,5 +62,8 @@ export const run: Command<'show-uri'> = async ({ config, log, signal, stdout, st
 
 function refuseOff(name: string): never {
   const problem = `the ${name} endpoint is off on ${hostname()}, because pgbouncer-${name}-port is not set`;
-  throw new PgcmError('usage', `${problem}. To turn it on, run: pgcm update-setup`);
+  throw new PgcmError(
+    'usage',
+    `${problem}. To turn it on, set that option in /etc/pgcm/config.toml, and run: pgcm update-setup`,
+  );
 }

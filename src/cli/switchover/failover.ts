@@ -5,7 +5,6 @@ import { events } from '../../domain/events.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { PauseState } from '../../domain/operations/upgrade.js';
-import { scrubHistory } from '../../adapters/etcd/stores/scrub.js';
 import { nodeApi } from '../../adapters/grpc/client.js';
 import { ATTEMPT_VARIABLE, resultOfAttempt } from '../../operations/switchover/attempt-of-operation.js';
 import type { SwitchoverContext } from '../../operations/switchover/context.js';
@@ -17,7 +16,6 @@ import { switchoverSteps } from '../../operations/switchover/switchover.js';
 import { switchOverOrBack } from '../../operations/switchover/way-back.js';
 import { switchoverReport } from '../../adapters/etcd/stores/switchover/history-store.js';
 import { planJson } from '../text/json.js';
-import { withTimeout } from '../../util/time/deadline.js';
 import { Interrupted } from '../../util/tasks/interrupt.js';
 import { APP_HOST_MAY_NOT, isAppHost, isOperator, whereToFailover } from '../app-host.js';
 import type { Command, CommandContext } from '../context.js';
@@ -81,9 +79,6 @@ export async function runFailover(
         : await resultOfAttempt(context, attempt, job === 'move' ? begin : undefined, signal);
     if (report === undefined) return 0;
     stdout.write(config.json ? `${switchoverReport.serialise(report)}\n` : describeReport(report));
-    // Not every cluster runs `pgcm upkeep`, which does this too. If it fails, the next switchover tries again.
-    if (report.status === 0)
-      await scrubHistory(etcd, withTimeout(signal, config['etcd-timeout'].span)).catch(() => undefined);
     return report.status;
   } finally {
     for (const api of apis) api.close();

@@ -3,7 +3,6 @@ import { EtcdBackupStore } from '../../adapters/etcd/stores/operations/backup-st
 import { sealStoredSpecs } from '../../adapters/etcd/stores/operations/spec-seal.js';
 import { EtcdCertificateStore } from '../../adapters/etcd/stores/hosts/certificate-store.js';
 import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
-import { scrubHistory, scrubJournal } from '../../adapters/etcd/stores/scrub.js';
 import { completeAppUsers } from '../../setup/etcd/users.js';
 import { repositoryKeys } from '../../setup/certificates/repository-keys.js';
 import { hostStore, readRoster, type EtcdAccess } from '../../setup/programs/roster.js';
@@ -23,8 +22,6 @@ export async function doClusterJobs(host: ThisHost, change: CaChange | undefined
   if (!isExternalEtcd) await completeAppUsers(host, signal);
   await new EtcdBackupStore(etcd, repositoryKeys).sealRepositories(signal);
   await sealStoredSpecs(etcd, await repositoryKeys(), signal);
-  await scrubHistory(etcd, signal);
-  await scrubJournal(etcd, signal);
   if (change === undefined || change.phase === 'done') return;
   const [hosts, reports] = [await allHosts(host, signal), await new EtcdHostReports(etcd).list(signal)];
   if (awaited(change, hosts, reports).length > 0) return;

@@ -48,6 +48,9 @@ export interface DataControlFile extends ControlFile {
   readonly isIncomplete: boolean;
 }
 
+/** Whether the server runs as a primary, or has crashed as one. */
+export const isInProduction = ({ state }: ControlFile): boolean => state === 'in production';
+
 /** The location of pg_controldata in the Debian packages and in the PGDG RPMs. */
 const FOLDERS = (version: string): readonly string[] => [
   `/usr/lib/postgresql/${version}/bin`,

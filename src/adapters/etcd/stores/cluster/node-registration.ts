@@ -35,8 +35,8 @@ export interface NodeRegistrationOptions {
 const RETRY: Backoff = { min: 200, max: 10_000 };
 
 /**
- * Announces this `pgcm supervise` in etcd, for other programs. pgcm itself does not read the key. Some etcd roles have
- * no right to it, so a refusal must disturb nothing else.
+ * Announces this `pgcm supervise` in etcd, for other programs. pgcm reads only its version, in the setup. Some etcd
+ * roles have no right to it, so a refusal must disturb nothing else.
  */
 export function nodeRegistration(etcd: Etcd, options: NodeRegistrationOptions): Service {
   const { localName, addressOf, bindAddress, version, log } = options;

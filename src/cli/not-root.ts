@@ -8,7 +8,7 @@ import { loadConfig, UsageError, type LoadRequest } from '../config/load.js';
 export async function withAdviceOnRights(error: unknown, request: LoadRequest): Promise<unknown> {
   const { command } = request;
   if (!(error instanceof UsageError) || command === undefined || getuid?.() === 0) return error;
-  if (!error.problems.some((text) => text.endsWith('cannot be read: permission denied'))) return error;
+  if (!error.isDenied) return error;
   const advice =
     (command === 'failover' ? await adviceOnAppHost(request) : undefined) ??
     'this user may not read these files: run the same command with sudo';

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { stat } from 'node:fs/promises';
 import { hasCode, PgcmError } from '../domain/errors.js';
 import { readPemFile, warningsOf } from '../util/crypto/pem.js';
-import { readUserText, SMALL_FILE } from '../util/files/user-file.js';
+import { DeniedFile, readUserText, SMALL_FILE } from '../util/files/user-file.js';
 import { doubtAboutText } from './doubts.js';
 import { declaration, isOptionName, optionNames, type OptionName } from './options.js';
 import type { CommandName } from './options/commands.js';
@@ -20,6 +20,7 @@ export interface Draft {
 export interface FileFindings {
   readonly problems: readonly string[];
   readonly warnings: readonly string[];
+  readonly isDenied: boolean;
 }
 
 /**
@@ -33,6 +34,7 @@ export async function useFiles(
 ): Promise<FileFindings> {
   const problems: string[] = [];
   const warnings: string[] = [];
+  let isDenied = false;
   for (const name of optionNames.filter((candidate) => declaration(candidate).commands.includes(command))) {
     const file = draft.values[name];
     if (typeof file !== 'string' || file === '') continue;
@@ -40,7 +42,7 @@ export async function useFiles(
     const warn = (text: string): void => void warnings.push(`${name}: ${text}`);
     try {
       if (pem !== undefined) warningsOf(await readPemFile(file, pem, signal)).forEach(warn);
-      if (pem === 'private key' && (await isWorldReadable(file)))
+      if (pem !== undefined && pem !== 'certificate' && (await isWorldReadable(file)))
         warnings.push(worldReadableWarning(name, file));
       if (secretFor !== undefined && isOptionName(secretFor) && winsOver(draft, name, secretFor)) {
         draft.values[secretFor] = isWholeText
@@ -51,9 +53,10 @@ export async function useFiles(
     } catch (error) {
       if (!hasCode(error, 'usage')) throw error;
       problems.push(`${name}: ${error.message}`);
+      isDenied ||= error instanceof DeniedFile;
     }
   }
-  return { problems, warnings };
+  return { problems, warnings, isDenied };
 }
 
 /**

@@ -26,15 +26,19 @@ import {
   type Origin,
   type OptionSource,
 } from './sources.js';
+import { DeniedFile } from '../util/files/user-file.js';
 
 /** Collects all configuration errors. Each one is printed on its own line. */
 export class UsageError extends PgcmError {
   readonly problems: readonly string[];
+  /** Whether one of them is a file that this user may not read. */
+  readonly isDenied: boolean;
 
-  constructor(problems: readonly string[]) {
+  constructor(problems: readonly string[], isDenied = false) {
     super('usage', problems.join('; '));
     this.name = 'UsageError';
     this.problems = problems;
+    this.isDenied = isDenied;
   }
 }
 
@@ -93,12 +97,10 @@ export async function loadConfig(request: LoadRequest): Promise<Loaded> {
   warnings.push(...unusualSettings.flatMap(violationsOf), ...withoutEffect(origins));
   // Read the password files last. useFiles() copies the content of each file into the matching password option. If it
   // ran earlier, the checks above would assume that the administrator had set that option too.
-  if (command !== undefined) {
-    const found = await useFiles({ values, origins }, command, signal);
-    problems.push(...found.problems);
-    warnings.push(...found.warnings);
-  }
-  if (problems.length > 0) throw new UsageError(problems);
+  const found = command && (await useFiles({ values, origins }, command, signal));
+  problems.push(...(found?.problems ?? []));
+  warnings.push(...(found?.warnings ?? []));
+  if (problems.length > 0) throw new UsageError(problems, file.isDenied || found?.isDenied);
   return { config: withLimits(plain, origins), plain, origins, file: file.read, warnings };
 }
 
@@ -183,7 +185,7 @@ const DEFAULT_FILE = '/etc/pgcm/config.toml';
 async function readFile(
   named: readonly OptionSource[],
   signal: AbortSignal,
-): Promise<{ readonly source: OptionSource; readonly read: Loaded['file'] }> {
+): Promise<{ readonly source: OptionSource; readonly read: Loaded['file']; readonly isDenied?: boolean }> {
   const empty: OptionSource = { candidates: [], problems: [], warnings: [] };
   // A dead symbolic link counts as a file, so that pgcm reports it instead of using the defaults.
   const usual = await lstat(DEFAULT_FILE).then(() => DEFAULT_FILE, () => ''); // oxfmt-ignore
@@ -205,6 +207,7 @@ async function readFile(
     return { source: { ...source, warnings }, read: { path, hash: hashOf(file) } };
   } catch (error) {
     if (!hasCode(error, 'usage')) throw error;
-    return { source: { ...empty, problems: [`config-file ${error.message}`] }, read: undefined };
+    const source = { ...empty, problems: [`config-file ${error.message}`] };
+    return { source, read: undefined, isDenied: error instanceof DeniedFile };
   }
 }

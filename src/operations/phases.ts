@@ -1,20 +1,11 @@
 import { describeFinding, isLoss, type Finding } from '../domain/checks/finding.js';
 import type { Milliseconds } from '../domain/time.js';
-import {
-  end,
-  step,
-  streams,
-  successors,
-  wait,
-  waitAtMost,
-  type Next,
-  type World,
-  type WorldOf,
-  type MovingOperation,
-  type SwitchoverRun,
-} from './planning.js';
+import { end, step, streams, successors, wait, waitAtMost } from './planning.js';
+import type { MovingOperation, Next, SwitchoverRun, World, WorldOf } from './planning.js';
 import { endingOf, MOVED_BACK } from '../domain/operations/progress.js';
 import type { SwitchoverResult } from '../domain/operations/operation.js';
+import { ended, SWITCHOVER_EFFECT, until } from '../domain/problems/operations/outcomes.js';
+import { uncoded, type Problem } from '../domain/problems/problem.js';
 
 /** The parts that several operations have in common. Each returns undefined when its work is done. */
 
@@ -27,7 +18,7 @@ export function untilSpared(world: WorldOf<'maintain' | 'rebuild' | 'restart'>):
   const { spared } = operation;
   const canBeReplaced = successors(world, spared).some((name) => !entitled.includes(name));
   if (!entitled.includes(spared) || !canBeReplaced || waited >= SYNC_LIMIT) return undefined;
-  return wait(`another standby is synchronous instead of ${spared}`);
+  return wait(until('until-spared', spared));
 }
 
 /**
@@ -45,7 +36,7 @@ export function untilMoved(world: World<MovingOperation>, wanted = ''): Next | u
   }
   if (failure !== '') return afterFailure(world);
   const to = wanted || successors(world).find((name) => entitled.includes(name));
-  if (to === undefined) return waitAtMost(world, SYNC_LIMIT, 'a standby may be promoted', world.members);
+  if (to === undefined) return waitAtMost(world, SYNC_LIMIT, until('until-successor', []), world.members);
   // The target is stored first. So if two members both run this switchover, the second finds nothing to do.
   if (to === operation.to) return { kind: 'switchover', operation, hasMoved: false };
   return step(world, phase, `moving the primary from ${from} to ${to}. ${SWITCHOVER_EFFECT}`, {
@@ -71,7 +62,7 @@ export function withResult(run: SwitchoverRun, result: SwitchoverResult): Moving
         ...run.operation,
         ending,
         losses,
-        failure: failure || MOVED_BACK,
+        failure: (isRefused && needsForce(run.operation, findings)?.text) || failure || MOVED_BACK,
         steps: isRefused ? steps : told,
       };
     }
@@ -82,6 +73,18 @@ export function withResult(run: SwitchoverRun, result: SwitchoverResult): Moving
     case 'rehearsal':
       return { ...run.operation, failure, rehearsed: run.of };
   }
+}
+
+/** The --force of an operation never overrides the checks of its switchover, so their own advice would mislead. */
+function needsForce(
+  { switchoverOptions }: MovingOperation,
+  findings: readonly Finding[],
+): Problem | undefined {
+  const refusals = findings.filter(({ weight }) => weight !== 'notice');
+  const isOverridable = refusals.length > 0 && refusals.every(({ weight }) => weight === 'overridable');
+  return isOverridable && switchoverOptions.force !== 'true'
+    ? ended('move-needs-force', [], { refusals })
+    : undefined;
 }
 
 /** The record of an operation has a size limit. */
@@ -101,16 +104,18 @@ function notesOf(findings: readonly Finding[]): readonly string[] {
 function stopIfFailedAfterMove({ operation, primary }: World<MovingOperation>): Next | undefined {
   const { failure, summary } = operation;
   if (endingOf(operation) !== 'failed-after-move') return undefined;
-  return end('stopped', `${primary} is the primary now, but ${failure}. "${summary}" has gone no further`);
+  return end('stopped', ended('failed-after-move', primary, { why: uncoded(failure), summary }));
 }
 
-/** The text for the step after `untilMoved`. It is empty unless something else has moved the primary. */
-export function moveNote({ operation, primary }: World<MovingOperation>): string {
+/** Undefined unless something else than the switchover of `untilMoved` has moved the primary. */
+export function movedOtherwise({ operation, primary }: World<MovingOperation>): Problem | undefined {
   const { failure } = operation;
-  return failure === '' || endingOf(operation) === 'done'
-    ? ''
-    : `${primary} has become the primary, but not by a complete switchover: ${failure}`;
+  if (failure === '' || endingOf(operation) === 'done') return undefined;
+  return ended('moved-otherwise', primary, { why: uncoded(failure) });
 }
+
+/** The text for the step after `untilMoved`. */
+export const moveNote = (world: World<MovingOperation>): string => movedOtherwise(world)?.text ?? '';
 
 /**
  * Refuses an operation whose switchover would be refused. A restart can do without a move, so `operation.losses` are
@@ -122,10 +127,9 @@ export function untilTried(world: World<MovingOperation>, except: readonly strin
   const { kind, failure, losses } = world.operation;
   if (failure === '') {
     if (losses === undefined || kind === 'restart') return undefined;
-    return end('refused', `the primary could not be moved: ${losses.map(describeFinding).join('; ')}`);
+    return end('refused', ended('move-would-lose', [], { losses }));
   }
-  const advice = 'To accept such a problem, move the primary yourself: pgcm failover --force';
-  return end('refused', `the primary could not be moved: ${failure}. ${advice}`);
+  return end('refused', ended('move-would-be-refused', [], { why: uncoded(failure) }));
 }
 
 /** A member whose pgcm has just died, or the switchover of an earlier planner, can be in the way for this long. */
@@ -137,13 +141,10 @@ const REFUSED = 'the switchover was refused, and pgcm tries again';
 function afterFailure(world: World<MovingOperation>): Next {
   const { operation, waited } = world;
   const { phase, from, failure, losses, refusals = 0 } = operation;
-  if (losses !== undefined) return end('refused', `the primary is still ${from}: ${failure}`);
-  if (endingOf(operation) !== 'refused' || refusals + 1 >= MAX_REFUSALS) {
-    // The --force of an operation never overrides the checks of its switchover.
-    const why = failure.replace(/use --force$/, 'run: pgcm failover --force');
-    return end('stopped', `the primary is still ${from}: ${why}`);
-  }
-  if (waited < REFUSAL_PAUSE) return wait('pgcm can try the switchover again');
+  const notMoved = ended('primary-not-moved', from, { why: uncoded(failure) });
+  if (losses !== undefined) return end('refused', notMoved);
+  if (endingOf(operation) !== 'refused' || refusals + 1 >= MAX_REFUSALS) return end('stopped', notMoved);
+  if (waited < REFUSAL_PAUSE) return wait(until('until-next-attempt', []));
   return step(world, phase, `${REFUSED}: ${failure}`, {
     failure: '',
     ending: undefined,
@@ -151,26 +152,22 @@ function afterFailure(world: World<MovingOperation>): Next {
   });
 }
 
-export const SWITCHOVER_EFFECT =
-  'Pooled clients wait for a moment, and clients of the session endpoint must reconnect once';
+export { SWITCHOVER_EFFECT };
 
 /** What it means for clients if this standby stops. */
-export function stopEffect(world: World, member: string): string {
-  if (successors(world, member).length > 0)
-    return 'Its readers leave first, and other clients notice nothing';
-  const commits = world.isStrict
-    ? 'Commits wait until it is back, because sync-mode is strict and no other standby can confirm them'
-    : 'Until it is back, commits are only on the primary, and no failover is possible';
-  const hasOther = world.members.some((name) => name !== member && streams(world, name));
-  return hasOther
-    ? commits
-    : `${commits}. Read-only clients get errors, unless they may fall back to the primary`;
-}
+export const effectOfStop = (world: World, member: string): Problem =>
+  ended('standby-stop-effect', member, {
+    hasSuccessor: successors(world, member).length > 0,
+    isStrict: world.isStrict,
+    hasReplica: world.members.some((name) => name !== member && streams(world, name)),
+  });
+
+export const stopEffect = (world: World, member: string): string => effectOfStop(world, member).text;
 
 /** Refuses to take the last standby away for long if commits would wait, unless the command has --force. */
 export function refuseLastStandby(world: World, member: string): Next | undefined {
   const blocks = world.isStrict && world.entitled.includes(member) && successors(world, member).length === 0;
-  if (!blocks || world.operation.isForced) return undefined;
-  const advice = 'Add a standby, or run `pgcm config set sync-mode=async` first, or accept this with --force';
-  return end('refused', `all commits would wait for ${member}, because sync-mode is strict. ${advice}`);
+  return blocks && !world.operation.isForced
+    ? end('refused', ended('last-strict-standby', member))
+    : undefined;
 }

@@ -2,7 +2,7 @@ import { whyBarred } from '../domain/checks/sort-order.js';
 import type { Milliseconds } from '../domain/time.js';
 import { holdsClients } from '../domain/operations/upgrade.js';
 import { backupSetup } from './kinds/backup-setup.js';
-import { configure } from './kinds/configure.js';
+import { configure, endWithoutRestart } from './kinds/configure.js';
 import { importing } from './kinds/import.js';
 import { maintain } from './kinds/maintain.js';
 import { rebuild } from './kinds/rebuild.js';
@@ -11,23 +11,14 @@ import { restart } from './kinds/restart.js';
 import { afterCancel, restore } from './kinds/restore.js';
 import { switchover } from './kinds/switchover.js';
 import { upgrade } from './kinds/upgrade.js';
-import {
-  answerOf,
-  end,
-  named,
-  orders,
-  present,
-  reportOf,
-  step,
-  waitAtMost,
-  wait,
-  type WorldOf,
-} from './planning.js';
-import { awaited, QUICK, type Next, type Planner, type World } from './planning.js';
+import { answerOf, end, orders, present, reportOf, step, waitAtMost, wait } from './planning.js';
+import { awaited, QUICK, type Next, type Planner, type World, type WorldOf } from './planning.js';
 import { describeJob, isBrief, type ClusterJob } from '../domain/operations/jobs.js';
 import type { OperationKind } from '../domain/operations/requests.js';
 import type { OperationPhase } from '../domain/operations/progress.js';
 import type { KnownOperation } from '../domain/operations/operation.js';
+import { ended, until } from '../domain/problems/operations/outcomes.js';
+import { uncoded } from '../domain/problems/problem.js';
 
 const planners: { readonly [K in OperationKind]: Planner<K> } = {
   'backup-setup': backupSetup,
@@ -60,12 +51,8 @@ export function plan(world: World): Next {
   // "Refused" promises that nothing is changed. But this restart follows a change that is stored.
   const followsChange =
     operation.kind === 'restart' && operation.proposal !== undefined && !operation.isDryRun;
-  return followsChange && next.kind === 'end' && next.result === 'refused'
-    ? end(
-        'stopped',
-        `revision ${world.spec.revision} is stored, but no member was restarted: ${next.message}`,
-      )
-    : next;
+  if (!followsChange || next.kind !== 'end' || next.result !== 'refused') return next;
+  return endWithoutRestart(world, next.problem ?? uncoded(next.message));
 }
 
 /** Ends the wait for a member that will never return. An upgrade that holds clients has its own way back. */
@@ -74,12 +61,7 @@ function unlessRemoved(world: World, next: Next): Next {
   const removed = (next.members ?? awaited(world)).filter(
     (name) => !world.members.includes(name) && !reportOf(world, name),
   );
-  return removed.length === 0
-    ? next
-    : end(
-        'stopped',
-        `${named(removed)} was removed from the cluster. The steps so far stay in effect. See: pgcm status`,
-      );
+  return removed.length === 0 ? next : end('stopped', ended('awaited-member-removed', removed));
 }
 
 /** Ends an operation before it stops the primary, if the member that must then be promoted is barred by its sort order. */
@@ -93,45 +75,36 @@ function unlessBarred(world: World, next: Next): Next {
         (kind === 'vouch' && member === world.spec.upgraded?.reserve),
     ) ?? {};
   const why = member && whyBarred(world, member, reportOf(world, member)?.sortsOtherwise);
-  if (why === undefined) return next;
+  if (member === undefined || why === undefined) return next;
   const result = world.operation.phase === 'begin' ? 'refused' : 'stopped';
-  return end(result, `${member} would have to become the primary after a start, but ${why}`);
+  return end(result, ended('next-primary-barred', member, { why: uncoded(why) }));
 }
 
 /** What an operation does instead of its next step, if another job is in the way of that. */
 export function planBehind({ phase }: World['operation'], other: ClusterJob): Next {
-  if (isBrief(other)) return wait(`another job has ended: ${describeJob(other)}`);
-  return end(phase === '' ? 'refused' : 'stopped', describeJob(other));
+  const values = { job: uncoded(describeJob(other)), id: other.id };
+  if (isBrief(other)) return wait(until('until-job-ends', [], values));
+  return end(phase === '' ? 'refused' : 'stopped', ended('job-in-way', [], values));
 }
 
 function choose(world: World): Next {
   const { operation, maintenance, rival } = world;
+  const { isDryRun } = operation;
   if (rival !== undefined)
-    return end(
-      'cancelled',
-      `this ${world.operation.isDryRun ? 'dry run' : 'stuck operation'} has made way for "${rival.summary}", which ${rival.by} has requested`,
-    );
+    return end('cancelled', ended('made-way', [], { isDryRun, summary: rival.summary, by: rival.by }));
   const hasBegun = operation.phase !== '';
   const cleansUp = operation.kind === 'import' && hasBegun;
   // Clients that wait for an upgrade must first get a primary again.
   if (operation.isCancelled && !cleansUp && !holdsClients(operation) && operation.phase !== 'undone') {
-    if (world.operation.isDryRun) return end('cancelled', 'a dry run changes nothing');
+    if (isDryRun) return end('cancelled', ended('dry-run-cancelled', []));
     if (operation.kind === 'restore' && hasBegun)
       return end('cancelled', afterCancel({ ...world, operation }));
-    return end('cancelled', hasBegun ? 'the steps so far stay in effect' : 'the operation had not begun');
+    return end('cancelled', ended('operation-cancelled', [], { hasBegun }));
   }
-  if (maintenance) {
-    return end(
-      hasBegun ? 'stopped' : 'refused',
-      'maintenance mode is on. To end it, run: pgcm maintenance off',
-    );
-  }
-  if (operation.kind === 'unknown') {
-    const why = `the pgcm that runs operations does not know ${operation.unknownPart}. Upgrade all members`;
-    return hasBegun
-      ? end('stopped', `a newer pgcm has begun this operation, and ${why}`)
-      : end('refused', why);
-  }
+  const result = hasBegun ? 'stopped' : 'refused';
+  if (maintenance) return end(result, ended('operation-in-maintenance', []));
+  if (operation.kind === 'unknown')
+    return end(result, ended('operation-unknown', [], { hasBegun, part: uncoded(operation.unknownPart) }));
   if (operation.phase === '') return start({ ...world, operation });
   const phase = phaseFunction(operation.kind, operation.phase);
   const silent = operation.orders
@@ -147,7 +120,7 @@ function choose(world: World): Next {
  * If it stays down, the operation begins again, and its planner decides whether it can do without that member.
  */
 function awaitAnswers(world: World<KnownOperation>, silent: readonly string[]): Next {
-  const next = waitAtMost(world, ANSWER_LIMIT, `there is an answer from ${named(silent)}`, silent);
+  const next = waitAtMost(world, ANSWER_LIMIT, until('until-answer', silent), silent);
   const areDown = silent.every((name) => reportOf(world, name) === undefined);
   return next.kind === 'end' && areDown && mayBeginAgain(world) ? askPresent(world) : next;
 }
@@ -176,26 +149,17 @@ function withoutPrimary(world: World, runPhase: () => Next): Next {
   const next = world.operation.phase === 'begin' ? undefined : runPhase();
   return next?.kind === 'end' && next.result === 'undone'
     ? next
-    : waitAtMost(world, PRIMARY_LIMIT, 'the cluster has a primary');
+    : waitAtMost(world, PRIMARY_LIMIT, until('until-primary', []));
 }
 
 function start(world: World<KnownOperation>): Next {
   const { operation, members, late } = world;
-  if (late > LATEST_START) {
-    return end('refused', 'it could not begin within 30 minutes of its time. Request it again');
-  }
+  if (late > LATEST_START) return end('refused', ended('operation-too-late', []));
   const unknown = operation.members.filter((name) => !members.includes(name));
-  if (unknown.length > 0) {
-    return end('refused', `the cluster has no member ${named(unknown)}. Its members are ${named(members)}`);
-  }
+  if (unknown.length > 0) return end('refused', ended('no-such-member', unknown, { members }));
   const reserve = world.spec.upgraded?.reserve ?? '';
   if ((operation.kind === 'restart' || operation.kind === 'rebuild') && operation.members.includes(reserve))
-    return end(
-      'refused',
-      `${reserve} is stopped, and keeps the old version. To end that, run: pgcm upgrade --finish`,
-    );
-  const old = members.filter((name) => reportOf(world, name)?.obeys === undefined && reportOf(world, name));
-  if (old.length > 0) return end('refused', `pgcm on ${named(old)} is too old for this. Upgrade it first`);
+    return end('refused', ended('member-is-reserve', reserve));
   return askPresent(world);
 }
 

@@ -10,6 +10,7 @@ import type {
   OperationOf,
   KnownOperation,
   CommonState,
+  Outcome,
 } from '../domain/operations/operation.js';
 import { isPromotable, memberIn, type Spec } from '../domain/operations/spec.js';
 import type { Milliseconds } from '../domain/time.js';
@@ -17,6 +18,8 @@ import type { PauseState, OperationPause } from '../domain/operations/upgrade.js
 import type { HostReport } from '../domain/operations/upkeep.js';
 import type { Result, OperationPhase } from '../domain/operations/progress.js';
 import type { OperationKind, CommonRequest } from '../domain/operations/requests.js';
+import { ended } from '../domain/problems/operations/outcomes.js';
+import { uncoded, type Problem } from '../domain/problems/problem.js';
 
 /** Everything that a planner knows. */
 export interface World<O = Operation> {
@@ -76,7 +79,12 @@ export type SwitchoverRun =
   | { readonly kind: 'rehearsal'; readonly operation: OperationOf<'restart'>; readonly of: string };
 
 type Move =
-  | { readonly kind: 'wait'; readonly what: string; readonly members?: readonly string[] }
+  | {
+      readonly kind: 'wait';
+      readonly what: string;
+      readonly problem?: Problem;
+      readonly members?: readonly string[];
+    }
   | {
       readonly kind: 'step';
       /** Empty if the step is of no interest to the administrator. */
@@ -87,7 +95,7 @@ type Move =
     }
   | { readonly kind: 'pause'; readonly pause: OperationPause; readonly isTrial: boolean }
   | SwitchoverRun
-  | { readonly kind: 'end'; readonly result: Result; readonly message: string; readonly spec?: Spec };
+  | (Outcome & { readonly kind: 'end'; readonly result: Result; readonly spec?: Spec });
 
 export type WorldOf<K extends OperationKind> = World<OperationOf<K>>;
 
@@ -105,14 +113,18 @@ export type StepChange<O extends KnownOperation> = Partial<
 >;
 
 /** @param members those that the phase waits for, unless they are the `awaited` ones */
-export const wait = (what: string, members?: readonly string[]): Next => ({
+export const wait = (what: Problem | string, members?: readonly string[]): Next => ({
   kind: 'wait',
-  what,
+  ...(typeof what === 'string' ? { what } : { what: what.text, problem: what }),
   ...(members && { members }),
 });
 
-export const end = (result: Result, message: string, spec?: Spec): Next =>
-  spec === undefined ? { kind: 'end', result, message } : { kind: 'end', result, message, spec };
+export const end = (result: Result, why: Problem | string, spec?: Spec): Next => ({
+  kind: 'end',
+  result,
+  ...(typeof why === 'string' ? { message: why } : { message: why.text, problem: why }),
+  ...(spec && { spec }),
+});
 
 export type PlannedStep<O extends KnownOperation> = Next & { readonly kind: 'step'; readonly operation: O };
 
@@ -160,11 +172,12 @@ export function awaited(world: World): readonly string[] {
 export function waitAtMost(
   world: World,
   limit: Milliseconds,
-  what: string,
+  what: Problem | string,
   members?: readonly string[],
 ): Next {
   if (stoodStill(world, members) < limit) return wait(what, members);
-  return end('stopped', `pgcm has waited in vain until ${what}. To see why, run: pgcm status`);
+  const until = typeof what === 'string' ? uncoded(what) : what;
+  return end('stopped', ended('waited-in-vain', until.hosts, { until, awaited: until.code }));
 }
 
 /** `steps` grows with each step, so no two orders of an operation get the same id. */
@@ -188,20 +201,24 @@ export const answers = (world: World): readonly (Answer & { readonly member: str
     return answer === undefined ? [] : [{ ...answer, member }];
   });
 
-/** The problems in the answers, with each text only once. Empty if there is none. */
-export function problems(world: World): string {
-  const failed = answers(world)
-    .filter(({ problem }) => problem !== '')
-    // With the name of its member, the same error would be another text on each.
-    .map(({ member, problem }) => ({
-      member,
-      problem: problem.replace(`pgBackRest on ${member} `, 'pgBackRest '),
-    }));
-  const where = (text: string): string =>
-    named(failed.filter(({ problem }) => problem === text).map(({ member }) => member));
-  return [...new Set(failed.map(({ problem }) => problem))]
-    .map((text) => `${where(text)}: ${text}`)
-    .join('. ');
+/** The errors in the answers. One that several members share is there only once. */
+export function failureOf(world: World): Problem | undefined {
+  const failed = answers(world).filter(({ problem }) => problem !== '');
+  const errors = [...new Set(failed.map(({ problem }) => problem))].map((text) => ({
+    ...uncoded(text),
+    hosts: failed.flatMap(({ member, problem }) => (problem === text ? member : [])),
+  }));
+  const hosts = errors.flatMap((error) => error.hosts);
+  return errors.length === 0 ? undefined : ended('orders-failed', hosts, { errors });
+}
+
+/** The text of `failureOf`, or ''. */
+export const problems = (world: World): string => failureOf(world)?.text ?? '';
+
+/** Ends the operation if an order has failed. */
+export function endIfFailed(world: World, result: Result): Next | undefined {
+  const why = failureOf(world);
+  return why && end(result, why);
 }
 
 export const named = (names: readonly string[]): string => names.join(', ');
@@ -228,8 +245,7 @@ export const present = (world: World): readonly string[] =>
 export function refuseAbsent(world: World, members: readonly string[]): Next | undefined {
   const absent = members.filter((name) => reportOf(world, name) === undefined);
   if (absent.length === 0 || world.operation.isForced) return undefined;
-  const advice = 'Start it there, or leave the member out with --force';
-  return end('refused', `pgcm supervise on ${named(absent)} is down, or cannot reach etcd. ${advice}`);
+  return end('refused', ended('needed-member-absent', absent));
 }
 
 /** A sentence to append to a result, or ''. */
@@ -238,12 +254,13 @@ export const leftOut = (members: readonly string[]): string =>
 
 /** Refuses if the disks of one of these members rule out this use. */
 export function refuseLayout(world: World, use: LayoutUse, members: readonly string[]): Next | undefined {
-  const reasons = members.flatMap((name) =>
+  const limits = members.flatMap((name) =>
     (reportOf(world, name)?.limits ?? [])
       .filter(({ prevents }) => prevents.includes(use))
-      .map(({ text }) => `${name}: ${text}`),
+      .map(({ text }) => ({ ...uncoded(text), hosts: [name] })),
   );
-  return reasons.length === 0 ? undefined : end('refused', reasons.join('. '));
+  const unfit = [...new Set(limits.flatMap(({ hosts }) => hosts))];
+  return limits.length === 0 ? undefined : end('refused', ended('layout-in-way', unfit, { limits }));
 }
 
 export function streams(world: World, member: string): boolean {

@@ -203,7 +203,9 @@ export class OperationRunner implements Service {
     const { steps, stuck } = operation;
     switch (next.kind) {
       case 'wait':
-        return next.what === operation.waitsFor ? operation : { ...operation, waitsFor: next.what };
+        return next.what === operation.waitsFor
+          ? operation
+          : { ...operation, waitsFor: next.what, wait: next.problem };
       case 'step':
         return { ...next.operation, stuck, steps: [...steps, next.text], waitsFor: '' };
       case 'pause':
@@ -224,9 +226,9 @@ export class OperationRunner implements Service {
         return { ...withResult(next, result), stuck };
       }
       case 'end': {
-        const { result, message } = next;
+        const { result, message, problem } = next;
         log[result === 'done' ? 'info' : 'warn'](events.operationEnd, { ...fields, result }, message);
-        return { ...operation, orders: [], waitsFor: '', outcome: { result, message } };
+        return { ...operation, orders: [], waitsFor: '', outcome: { result, message, problem } };
       }
     }
   }

@@ -20,6 +20,7 @@ export const storedOperation = (kind: string, more: Partial<StoredOperation> = {
   orders: [],
   steps: [],
   waitsFor: '',
+  wait: undefined,
   stuck: undefined,
   isCancelled: false,
   outcome: undefined,

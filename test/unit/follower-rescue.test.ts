@@ -20,6 +20,7 @@ import { ReplayPause } from '../../src/operations/follower/pause.js';
 import { findStop } from '../../src/operations/follower/stop-point.js';
 import { unarchivedWal } from '../../src/operations/follower/unarchived.js';
 import { Unknowns, type Observed } from '../../src/operations/follower/unknowns.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
 
 const never = new AbortController().signal;
 
@@ -170,10 +171,13 @@ describe('what a follower does not know', () => {
   it('is a problem if it is the lag, for a minute in a row, and nothing else explains it', (t) => {
     const at = rounds(t);
     for (const second of [0, 60]) assert.deepEqual(at(second, {}).problems, []);
-    assert.match(at(61, {}).problems.join(), /unknown how far the replay is behind/);
+    assert.deepEqual(
+      at(61, {}).problems.map(({ code }) => code),
+      ['follower-lag-unknown'],
+    );
     assert.deepEqual(at(62, { behind: 0 }).problems, []);
     assert.deepEqual(at(63, {}).problems, []);
-    assert.deepEqual(at(200, { problems: ['other'] }).problems, ['other']);
+    assert.deepEqual(at(200, { problems: [uncoded('other')] }).problems, [uncoded('other')]);
   });
 
   it('is a problem if it is the loss, although a lost member has left a position', (t) => {
@@ -183,12 +187,15 @@ describe('what a follower does not know', () => {
     const untold = (second: number) => at(second, known, left, heartbeatText('pg02', undefined));
     for (const second of [0, 120]) assert.deepEqual(untold(second), { ...known, problems: [] });
     const { problems, unarchived } = untold(121);
-    assert.match(problems.join(), /unknown what a takeover would lose/);
+    assert.deepEqual(
+      problems.map(({ code }) => code),
+      ['follower-loss-unknown'],
+    );
     assert.equal(unarchived, undefined);
     assert.deepEqual(at(122, known, left, heartbeatText('pg02', written)).problems, []);
   });
 
-  it('is no problem of its own if the source has release 0.4.0, or is silent', (t) => {
+  it('is no problem of its own if the source has no heartbeat, or is silent', (t) => {
     const at = rounds(t);
     for (const second of [0, 500])
       assert.deepEqual(at(second, { behind: 0 }, '{"pgcm_heartbeat":1,"beat":"old"}').problems, []);

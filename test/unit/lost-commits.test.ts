@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { countLostCommits } from '../../src/operations/recovery/commits.js';
-import type { WalFiles, WalRecord } from '../../src/operations/recovery/wal-files.js';
+import type { WalFiles } from '../../src/operations/recovery/wal-files.js';
 import { forkOf, OPEN_END } from '../../src/domain/replication/ancestry.js';
+import type { WalRecord } from '../../src/adapters/postgres/output/waldump.js';
 
 type Line = readonly [position: number, xid: number, manager: string, text: string];
 

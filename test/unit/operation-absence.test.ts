@@ -19,7 +19,10 @@ function afterMinute(kind: string, fields: object, change: object = {}): string 
     ...{ members, spec: EMPTY_SPEC, reports: [report('a'), report('b')], primary: 'a', timeline: 1 },
     ...{ waited: 60_000, ...change },
   } as unknown as World);
-  if (next.kind === 'end') return `${next.result}: ${next.message}`;
+  if (next.kind === 'end') {
+    const { result, problem, message } = next;
+    return `${result}: ${problem ? [problem.code, problem.values['awaited'], ...problem.hosts].join(' ') : message}`;
+  }
   assert.ok(next.kind === 'step');
   return `${next.operation.phase} with ${next.operation.orders.map(({ member }) => member).join(', ')}`;
 }
@@ -39,7 +42,7 @@ describe('an operation that has asked a member that is down', () => {
     ['another member is up and silent', {}, { reports: [report('a'), report('b', '0')] }],
   ] as const)
     it(`stops if ${why}`, () => {
-      assert.match(afterMinute('restart', fields, change), /^stopped: .* an answer from (b, )?c\./);
+      assert.match(afterMinute('restart', fields, change), /^stopped: waited-in-vain until-answer (b )?c$/);
     });
 });
 

@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { encodeOperation } from '../../src/adapters/etcd/stores/operations/operation-format.js';
-import { operationRecord } from '../../src/adapters/etcd/stores/operations/operation-records.js';
+import {
+  journalEntry,
+  operationRecord,
+} from '../../src/adapters/etcd/stores/operations/operation-records.js';
 import { declaration, flagNames } from '../../src/config/options.js';
 import { expiryHold } from '../../src/domain/backup/backup-retention.js';
 import { switchoverOptionNames } from '../../src/domain/operations/requests.js';
@@ -9,6 +12,7 @@ import { Orders, type OrdersOptions } from '../../src/member/act/orders.js';
 import { FakeLog } from '../fakes/log.js';
 import { SimulatedCluster } from '../fakes/operated-cluster.js';
 import { operationOf } from '../support/operations.js';
+import { ended, until } from '../../src/domain/problems/operations/outcomes.js';
 
 /** A request in the format of release 0.3.0. */
 const released = {
@@ -88,17 +92,39 @@ describe('an operation of release 0.3.0', () => {
   });
 });
 
-it('a dry run with many options stays a dry run, also for a host that reads only 20 flags', () => {
-  for (let count = 0; count < 30; count += 1) {
-    const operation = {
-      ...operationOf('restart', { flags: ['dry-run', 'force', 'pending', 'hosts', 'tried', 'rehearsed:b'] }),
-      restartsFor: Array.from({ length: count }, (_, at) => `setting${at}`),
-      switchoverOptions: Object.fromEntries(switchoverOptionNames.map((name) => [name, '1'])),
-    };
-    const { flags } = JSON.parse(operationRecord.stored(operation)) as { flags: string[] };
-    assert.ok(flags.slice(0, 20).includes('dry-run'));
-    assert.equal(flags.filter((flag) => flag.startsWith('failover:')).length, switchoverOptionNames.length);
-  }
+it('a consent to restart for many settings covers only these', () => {
+  const restartsFor = Array.from({ length: 40 }, (_, at) => `setting${at}`);
+  const stored = operationRecord.stored({ ...operationOf('configure'), restartsFor });
+  const operation = operationRecord.parse(Buffer.from(stored), 'key');
+  assert.deepEqual(operation, { ...operation, restartsFor });
+});
+
+describe('the codes of an operation', () => {
+  const problem = ended('change-stored', 'a', { revision: 2, pending: ['port'], absent: [], occupied: [] });
+  const wait = until('until-copied', 'b');
+  const outcome = { result: 'done', message: problem.text, problem } as const;
+  const operation = { ...operationOf('configure'), outcome, waitsFor: wait.text, wait };
+  const stored = JSON.parse(operationRecord.stored(operation)) as {
+    waits_for: string;
+    outcome: { message: string };
+  };
+
+  it('are stored beside the texts that 0.6.0 reads', () => {
+    assert.deepEqual([stored.outcome.message, stored.waits_for], [problem.text, wait.text]);
+    assert.deepEqual([read(stored).outcome, read(stored).wait], [outcome, wait]);
+  });
+
+  it('do not outlast a wait whose text 0.6.0 or an import has replaced', () => {
+    assert.equal(read({ ...stored, waits_for: 'other' }).wait, undefined);
+    assert.ok(!('wait' in JSON.parse(operationRecord.serialise({ ...operation, waitsFor: '' }))));
+  });
+
+  it('are `uncoded` in the history of an earlier release', () => {
+    const entry = { id: 'x', at: released.requested_at, kind: 'restart', by: '', text: 'restart' };
+    const value = Buffer.from(JSON.stringify({ ...entry, outcome: { result: 'done', message: 'words' } }));
+    const { message, problem: found } = journalEntry.parse(value, 'key').outcome ?? {};
+    assert.deepEqual([message, found?.code], ['words', 'uncoded']);
+  });
 });
 
 it('an operation can pass on each option that says how a switchover behaves', () => {
@@ -127,9 +153,10 @@ describe('an operation of a later release', () => {
   ]) {
     it(`is not run, and is cancelled without a loss: ${JSON.stringify(fields)}`, () => {
       const cluster = new SimulatedCluster();
-      const { result, message } = cluster.run(fields);
+      const { result, problem } = cluster.run(fields);
       assert.deepEqual([result, cluster.turns], ['phase' in fields ? 'stopped' : 'refused', 0]);
-      assert.match(message, new RegExp(`does not know .*"${fields.kind}". Upgrade all members`));
+      assert.ok(ended.is(problem, 'operation-unknown'));
+      assert.ok(problem.values.part?.text.endsWith(`"${fields.kind}"`));
       const later = { ...fields, spared: 'b', new_field: 1 };
       const cancelled = operationRecord.stored({ ...read(later), isCancelled: true }, kvOf(later));
       assert.deepEqual(JSON.parse(cancelled), { ...released, ...later, is_cancelled: true });

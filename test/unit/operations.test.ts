@@ -1,13 +1,18 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { showOutcome } from '../../src/cli/operations/watch.js';
-import type { Operation } from '../../src/domain/operations/operation.js';
+import type { Operation, Outcome } from '../../src/domain/operations/operation.js';
 import { EMPTY_SPEC, withMember } from '../../src/domain/operations/spec.js';
+import { uncoded, type Problem } from '../../src/domain/problems/problem.js';
 import { SimulatedCluster } from '../fakes/operated-cluster.js';
 import { AFTER_MOVE } from '../../src/domain/operations/progress.js';
 import { operationOf } from '../support/operations.js';
 
 const proposal = (settings: Record<string, string>) => ({ ...EMPTY_SPEC, settings });
+
+/** The code and the hosts of an outcome. */
+const coded = ({ problem }: Outcome) => [problem?.code, ...(problem?.hosts ?? [])].join(' ');
+const causeOf = ({ problem }: Outcome) => problem?.values['why'] as Problem;
 
 describe('the planner of operations', () => {
   it('restarts the standby that matters least first, and never one that commits wait for', () => {
@@ -20,16 +25,17 @@ describe('the planner of operations', () => {
   it('tries a setting on the standbys before the primary, and takes it back if that fails', () => {
     const cluster = new SimulatedCluster();
     cluster.failsOn = 'c';
-    const { result, message } = cluster.run({ kind: 'configure', proposal: proposal({ work_mem: '8MB' }) });
-    assert.deepEqual([result, cluster.spec.settings, cluster.everUsed('a')], ['undone', {}, []]);
-    assert.match(message, /^c: it has failed/);
+    const outcome = cluster.run({ kind: 'configure', proposal: proposal({ work_mem: '8MB' }) });
+    assert.deepEqual([outcome.result, cluster.spec.settings, cluster.everUsed('a')], ['undone', {}, []]);
+    assert.equal(coded(outcome), 'change-undone c');
+    assert.deepEqual(causeOf(outcome).values['errors'], [{ ...uncoded('it has failed'), hosts: ['c'] }]);
   });
 
-  it('names an error of the repository once, if all members have it', () => {
+  it('names an error once, if all members have it', () => {
     const cluster = new SimulatedCluster();
-    for (const name of ['a', 'b', 'c'])
-      cluster.unrelated.set(name, { problem: `pgBackRest on ${name} could not read: 404` });
-    assert.equal(cluster.run({ kind: 'backup-setup' }).message, 'a, b, c: pgBackRest could not read: 404');
+    for (const name of ['a', 'b', 'c']) cluster.unrelated.set(name, { problem: '404' });
+    const { values } = causeOf(cluster.run({ kind: 'reload' }));
+    assert.deepEqual(values['errors'], [{ ...uncoded('404'), hosts: ['b', 'c'] }]);
   });
 
   it('refuses a proposal for a spec that has changed meanwhile', () => {
@@ -53,7 +59,10 @@ describe('the planner of operations', () => {
       { kind: 'maintain', members: ['a'], flags: ['on'] },
       { kind: 'configure', proposal: withMember(alone().spec, 'b', { priority: 0 }) },
     ]) {
-      assert.match(alone().run(request).message, /all commits would wait/, request.kind);
+      const expected = request.members
+        ? `last-strict-standby ${request.members.join()}`
+        : 'change-blocks-commits';
+      assert.equal(coded(alone().run(request)), expected);
       assert.equal(
         alone().run({ ...request, flags: [...(request.flags ?? []), 'force'] }).result,
         'done',
@@ -118,10 +127,10 @@ describe('the planner of operations', () => {
     const reload = (absence: { turns?: number; lease: number }) => {
       const cluster = new SimulatedCluster();
       cluster.switchOff('c', absence);
-      return cluster.run({ kind: 'reload', flags: ['force'] }).message;
+      return coded(cluster.run({ kind: 'reload', flags: ['force'] }));
     };
-    assert.match(reload({ turns: 50, lease: 5 }), /has reloaded its configuration on a, b, c/);
-    assert.match(reload({ lease: Infinity }), /in vain until there is an answer from c/);
+    assert.equal(reload({ turns: 50, lease: 5 }), 'reloaded a b c');
+    assert.equal(reload({ lease: Infinity }), 'waited-in-vain c');
   });
 
   for (const request of requests) {
@@ -135,7 +144,7 @@ describe('the planner of operations', () => {
       for (let turn = 0; turn <= whole.turns; turn += 1) {
         for (const host of ['a', 'b', 'c']) {
           const cluster = new SimulatedCluster();
-          const { result, message } = cluster.run(request, { turn, host });
+          const { result, message, problem } = cluster.run(request, { turn, host });
           const what = `${host} fails at turn ${turn}: ${result}: ${message}`;
           assert.deepEqual(cluster.harms, [], what);
           // A failover can undo a lower limit, which then takes another switchover.
@@ -143,7 +152,11 @@ describe('the planner of operations', () => {
           assert.ok(cluster.actions.filter((one) => one.startsWith('switchover')).length <= most, what);
           // Only an operation whose own member has become the primary may fail to finish, or be refused its restart.
           if (result !== 'done' && result !== 'refused')
-            assert.match(message, /has become the primary|is stored, but no member was restarted/, what);
+            assert.match(
+              problem?.code ?? message,
+              /has become the primary|member-promoted$|^stored-without-restart$/,
+              what,
+            );
           if (result === 'done') assert.deepEqual(cluster.limits, [limit, limit, limit], what);
         }
       }
@@ -162,9 +175,9 @@ describe('an operation does only what was asked, and says what has happened', ()
     ]) {
       const cluster = new SimulatedCluster();
       cluster.unrelated.set('a', { pending: ['shared_buffers'] });
-      const { result, message } = cluster.run(request);
+      const { result, problem } = cluster.run(request);
       assert.deepEqual([result, cluster.actions], ['done', []]);
-      assert.match(message, /A restart is needed for shared_buffers/);
+      assert.deepEqual(problem?.values['pending'], ['shared_buffers']);
     }
     const cluster = new SimulatedCluster();
     cluster.unrelated.set('a', { pending: ['shared_buffers'], isOldProgram: true });
@@ -184,9 +197,10 @@ describe('an operation does only what was asked, and says what has happened', ()
       const cluster = Object.assign(new SimulatedCluster(), {
         failures: [{ ending: 'failed-after-move', failure: `${AFTER_MOVE}no rejoin` }],
       });
-      const { result, message } = cluster.run(request);
-      assert.deepEqual([result, cluster.spec], ['stopped', EMPTY_SPEC]);
-      assert.match(message, /is the primary now, but the switchover has failed .*no rejoin/);
+      const outcome = cluster.run(request);
+      assert.deepEqual([outcome.result, cluster.spec], ['stopped', EMPTY_SPEC]);
+      assert.equal(coded(outcome), `failed-after-move ${cluster.primary}`);
+      assert.equal(causeOf(outcome).text, `${AFTER_MOVE}no rejoin`);
     }
   });
 
@@ -194,9 +208,9 @@ describe('an operation does only what was asked, and says what has happened', ()
     const cluster = new SimulatedCluster();
     cluster.switchOff('c');
     cluster.refusals = [{ subject: 'c', text: 'c does not answer' }];
-    const { result, message } = cluster.run({ kind: 'restart', flags: ['force'] });
-    assert.deepEqual([result, cluster.actions], ['refused', []]);
-    assert.match(message, /c does not answer.*pgcm failover --force/);
+    const outcome = cluster.run({ kind: 'restart', flags: ['force'] });
+    assert.deepEqual([outcome.result, cluster.actions], ['refused', []]);
+    assert.deepEqual([coded(outcome), causeOf(outcome).text], ['move-would-be-refused', 'c does not answer']);
   });
 
   it('does not stop a member whose files have an error', () => {
@@ -227,9 +241,10 @@ describe('an operation does only what was asked, and says what has happened', ()
 
   it('does not claim that nothing is changed if only the restart is refused', () => {
     const request = { ...settings, proposal: proposal({ max_connections: '200' }) };
-    const { result, message } = new SimulatedCluster(['a']).run(request);
-    assert.equal(result, 'stopped');
-    assert.match(message, /^revision 1 is stored, but no member was restarted: no standby/);
+    const outcome = new SimulatedCluster(['a']).run(request);
+    assert.deepEqual([outcome.result, outcome.problem?.code], ['stopped', 'stored-without-restart']);
+    assert.equal(outcome.problem?.values['revision'], 1);
+    assert.deepEqual(causeOf(outcome).text, new SimulatedCluster(['a']).run({ kind: 'restart' }).message);
   });
 
   it('ends a dry run that is in the way of a real operation', () => {

@@ -123,15 +123,18 @@ describe('an operation whose member is down', () => {
         assert.equal(jobInWay({ kind }, jobsIn(known))?.id, operation.id);
       await cluster.remove('pg03');
       assert.equal((await cluster.after(0))[0], false);
-      assert.match(
-        (await cluster.find(operation.id))?.outcome?.message ?? '',
-        operation === finish ? /^$/ : /pg03 was removed/,
+      const { code, hosts } = (await cluster.find(operation.id))?.outcome?.problem ?? {};
+      assert.deepEqual(
+        [code, hosts],
+        operation === finish ? [undefined, undefined] : ['awaited-member-removed', ['pg03']],
       );
     });
 
   it('goes on when the member is back', async (t) => {
     const cluster = await during(t, rebuild);
     assert.deepEqual(await cluster.after(HOUR), STUCK);
+    const { code, hosts } = (await cluster.find('rebuild'))?.wait ?? {};
+    assert.deepEqual([code, hosts], ['until-copied', ['pg03']]);
     cluster.reports.set('pg03', { progress: 'copying' });
     assert.deepEqual(await cluster.after(0), WORKS);
   });
@@ -139,7 +142,7 @@ describe('an operation whose member is down', () => {
   it('lets a setting restart no member', async (t) => {
     const cluster = await during(t, rebuild);
     await cluster.after(MINUTE);
-    assert.match((await cluster.set(['restart']))?.message ?? '', /is stored, but no member was restarted/);
+    assert.equal((await cluster.set(['restart']))?.problem?.code, 'stored-without-restart');
   });
 
   it('lets no setting pass that nobody can validate', async (t) => {
@@ -149,10 +152,10 @@ describe('an operation whose member is down', () => {
     assert.equal((await cluster.set([], proposal))?.result, 'refused');
   });
 
-  it('lets no setting pass beside another build', async (t) => {
+  it('lets a setting pass beside another build', async (t) => {
     const cluster = await during(t, rebuild);
     cluster.reports.set('pg02', { build: 'earlier' });
-    assert.deepEqual([await cluster.after(MINUTE), await cluster.set()], [STUCK, undefined]);
+    assert.deepEqual([await cluster.after(MINUTE), (await cluster.set())?.result], [STUCK, 'done']);
   });
 
   it('ends for a setting, if that would outdate its checks', async (t) => {

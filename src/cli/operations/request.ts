@@ -124,8 +124,6 @@ export function requireMembers({ members }: Coordination, names: readonly string
 
 function whyNot(known: Coordination, operation: Operation): string | undefined {
   const { reports, operations = [], newer } = known;
-  const old = reports.filter(({ obeys }) => obeys === undefined).map(({ name }) => name);
-  if (old.length > 0) return `pgcm on ${old.join(', ')} is too old for this command. Upgrade it first`;
   if (newer !== undefined) return newer.join('. ');
   if (reports.length === 0) return 'pgcm supervise runs on no member. See: pgcm status';
   if (operation.at !== undefined) return undefined;

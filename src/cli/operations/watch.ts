@@ -1,14 +1,15 @@
 import type { Coordination, CoordinationStore, MemberReport } from '../../domain/cluster/coordination.js';
 import { PgcmError } from '../../domain/errors.js';
-import { THEN, type Operation, type Outcome, sparedBy } from '../../domain/operations/operation.js';
+import { type Operation, type Outcome, sparedBy } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { operationRecord } from '../../adapters/etcd/stores/operations/operation-records.js';
 import { monotonic } from '../../util/time/clock.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { CommandOutput } from '../context.js';
 import { localTime } from '../../util/text/times.js';
-import { isIdleText, parseCopyText } from '../../domain/cluster/doing.js';
+import { isIdleText } from '../../domain/cluster/doing.js';
 import { progressLine } from '../../util/tasks/progress.js';
+import { planWithLineBreaks } from '../../adapters/etcd/stores/operations/operation-format.js';
 
 interface Watcher {
   readonly config: { readonly json: boolean };
@@ -82,10 +83,8 @@ class ProgressLines {
 /** The step that a member is at for this operation, if it reports one. */
 function stepLine(operation: Operation, { reports, runner }: Coordination): string | undefined {
   if (runner === undefined || operation.phase === '') return undefined;
-  const { doing = '', step } = watchedIn(operation, reports) ?? {};
+  const { step } = watchedIn(operation, reports) ?? {};
   if (step !== undefined) return step.text;
-  const copy = parseCopyText(doing);
-  if (copy !== undefined) return `copying the data: ${copy.percent} % of ${copy.size}`;
   const job = reports.find((one) => one.job?.kind === 'restore')?.job;
   return job && progressLine(job);
 }
@@ -143,7 +142,7 @@ export function showOutcome(
     stdout.write(`Scheduled for ${localTime(new Date(at))}: ${summary}\nTo cancel it: pgcm cancel ${id}\n`);
   } else {
     const isPlan = isDryRun && outcome.result === 'done';
-    const message = isPlan ? outcome.message.replaceAll(THEN, THEN.replace(' ', '\n')) : outcome.message;
+    const message = isPlan ? planWithLineBreaks(outcome.message) : outcome.message;
     stdout.write(`${isPlan ? planLead : LEADS[outcome.result]}: ${message}\n`);
   }
   return outcome === undefined ? 0 : STATUSES[outcome.result];

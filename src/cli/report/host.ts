@@ -3,7 +3,6 @@ import { basename, dirname, join } from 'node:path';
 import { versions } from 'node:process';
 import type { Loaded } from '../../config/load.js';
 import { declaration, optionNames, type Config } from '../../config/options.js';
-import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { DEFAULT_LOG_FILE } from '../../adapters/postgres/options.js';
 import { places } from '../../setup/places.js';
@@ -14,10 +13,11 @@ import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 import { buildId, version } from '../../util/version.js';
 import { bouncerLog, collectorLog, settingsFile, tail } from './named-files.js';
 import type { Part } from './parts.js';
-import { withoutComments, withoutStatements } from './redact.js';
+import { withoutComments } from './redact.js';
+import { withoutStatements } from '../../adapters/postgres/output/redaction.js';
+import { journal } from '../../adapters/telemetry/journalctl.js';
 
 const LIMIT: Milliseconds = 30_000;
-const LOG_LINES = 5_000;
 
 const UNITS = [
   'supervise',
@@ -113,20 +113,6 @@ function postgresLogs(config: Config, signal: AbortSignal): readonly Part[] {
       read: async () => clean(data && (await collectorLog(data, signal))),
     },
   ];
-}
-
-async function journal(unit: string, signal: AbortSignal): Promise<string> {
-  const args = ['--unit', unit, '--lines', String(LOG_LINES), '--output', 'short-iso-precise', '--no-pager'];
-  const { status, stdout, stderr } = await exec('journalctl', args, {
-    signal,
-    timeout: LIMIT,
-    maxOutput: LARGE_FILE,
-  });
-  // Without the right to read the journal, journalctl only prints a hint.
-  const isEmpty = /^(-- No entries --)?\s*$/.test(stdout);
-  if (status !== 0 || (isEmpty && /permission|not seeing/i.test(stderr)))
-    throw new PgcmError('unavailable', stderr);
-  return isEmpty ? '' : stdout;
 }
 
 /** The exit status does not count: dpkg-query fails if one of the packages is unknown. */

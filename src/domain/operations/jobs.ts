@@ -92,7 +92,7 @@ export interface ClusterJob extends WantedJob {
 
 /** The running job that `wanted` must wait for, if there is one. */
 export function jobInWay(wanted: WantedJob, jobs: readonly ClusterJob[]): ClusterJob | undefined {
-  // A job that has already begun goes on, even if --force or an earlier release has put another one beside it.
+  // A job that has already begun goes on, even if --force has put another one beside it.
   if (jobs.some(({ id, kind }) => id === wanted.id && kind === wanted.kind)) return undefined;
   return jobs.find((job) => WAITS_FOR[wanted.kind].includes(job.kind) && !passes(wanted, job));
 }
@@ -134,7 +134,7 @@ export function jobsIn(
   const { operations, turn, caChange, moveIn, imported, reports = [] } = known;
   const operation = running(operations);
   return [
-    ...begun(operations).map((one) => ({ ...operationJob(one), letsPass: passing(one, reports) })),
+    ...begun(operations).map((one) => ({ ...operationJob(one), letsPass: passing(one) })),
     moveIn && isUnderWay(moveIn) ? moveJob(moveIn.direction) : undefined,
     caChange && caChange.phase !== 'done' ? CA_JOB : undefined,
     imported && imported.stage !== 'ended' ? importJob(imported) : undefined,
@@ -144,15 +144,13 @@ export function jobsIn(
   ].filter((job) => job !== undefined);
 }
 
-function passing(operation: Operation, reports: readonly MemberReport[]): readonly Trait[] {
+function passing(operation: Operation): readonly Trait[] {
   // An import stops no server, and its copy can take days.
   if (stuckOn(operation) === undefined) return operation.kind === 'import' ? ['backup'] : [];
   const replacesData =
     holdsClients(operation) || operation.orders.some(({ kind }) => kind === 'halt' || kind === 'swap');
   if (replacesData) return [];
-  // A member with an earlier build would follow only one of two operations.
-  const isOneBuild = new Set(reports.map(({ build }) => build)).size === 1;
-  return isOneBuild && !operation.isCancelled ? ['backup', 'setting'] : ['backup'];
+  return operation.isCancelled ? ['backup'] : ['backup', 'setting'];
 }
 
 export const traitsOf = (operation: Operation): readonly Trait[] =>

@@ -1,4 +1,5 @@
 import type { Finding } from '../checks/finding.js';
+import type { Problem } from '../problems/problem.js';
 import type { Entitlement } from '../replication/entitlement.js';
 import type { Revision } from '../routing/route.js';
 import type { RestartFacts, Spec } from './spec.js';
@@ -40,8 +41,7 @@ export type UpgradeTaskKind = (typeof upgradeTaskKinds)[number];
  * - `restart`, `restart-primary`, `rebuild`: rows of the decision table carry these out.
  * - `halt`: stop PostgreSQL, and leave it stopped while the order stands.
  * - `restart-services`: `pgcm upkeep` on this host restarts the services that run old code. The host need not be a member.
- * - `confirm`: answer once no part of an upgrade is left to do. In a restart, answer after a checkpoint. Earlier releases
- *   skip that, but would never answer an order of a new kind.
+ * - `confirm`: answer once no part of an upgrade is left to do. In a restart, answer after a checkpoint.
  */
 export const orderKinds = [
   'look',
@@ -81,11 +81,13 @@ export interface Answer extends RestartFacts {
 export interface Outcome {
   readonly result: Result | 'unknown';
   readonly message: string;
+  /** The message with its code. Without it, the message is stored as `uncoded`. */
+  readonly problem?: Problem | undefined;
 }
 
 /** An operation has stopped advancing. */
 export interface Standstill {
-  /** The number of its steps at that time. An earlier release takes the next step without removing this mark. */
+  /** The number of its steps at that time. After another step, the mark no longer counts. */
   readonly step: number;
   /** The members that it waits for. */
   readonly members: readonly string[];
@@ -97,6 +99,8 @@ export interface CommonState {
   /** One line for each step so far. */
   readonly steps: readonly string[];
   readonly waitsFor: string;
+  /** `waitsFor` with its code, if it has one. It also tells what a stuck operation waits for. */
+  readonly wait?: Problem | undefined;
   /** Read it with `stuckOn`. */
   readonly stuck: Standstill | undefined;
   readonly isCancelled: boolean;
@@ -132,6 +136,7 @@ export function newOperation(request: Request): KnownOperation {
     orders: [],
     steps: [],
     waitsFor: '',
+    wait: undefined,
     stuck: undefined,
     isCancelled: false,
     outcome: undefined,

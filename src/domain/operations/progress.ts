@@ -181,10 +181,7 @@ export const NO_PROGRESS: Readonly<KindProgress> = {
   upgrade: { from: '', spared: '', failure: '', obstacles: undefined },
 };
 
-/*
- * Earlier releases look for the next three texts instead of `ending` and `obstacles`. So they are a part of the stored
- * format, and must not be reworded.
- */
+/* 0.6.0 looks for the next three texts too, so they must not be reworded while it can run beside this release. */
 
 /** Begins the `failure` of a switchover that had already asked for the move. */
 export const AFTER_MOVE = 'the switchover has failed after the move had begun: ';

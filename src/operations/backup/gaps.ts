@@ -20,6 +20,7 @@ import { monotonic } from '../../util/time/clock.js';
 import { ArchiveIndex } from '../../adapters/pgbackrest/archive-index.js';
 import type { Contents } from '../../adapters/pgbackrest/contents.js';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
+import { endedByPromotion } from '../../adapters/postgres/output/data-state.js';
 
 /** A former primary archives the WAL that it has left. It gets this long for each segment. */
 const PREDECESSOR_TIME: Milliseconds = 30_000;
@@ -240,9 +241,7 @@ export class GapWatch {
 }
 
 function lineOf(timeline: number, history: string): TimelineSpan {
-  const promoted = [...history.matchAll(/^\s*(\d+)\s.*no recovery target specified$/gm)].map(([, one]) =>
-    Number(one),
-  );
+  const promoted = endedByPromotion(history);
   const forks = parseTimelineHistory(history, timeline, historyName(timeline));
   return {
     timeline,

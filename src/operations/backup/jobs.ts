@@ -8,6 +8,8 @@ import { monotonic } from '../../util/time/clock.js';
 import { sleep, withLinkedSignal } from '../../util/time/deadline.js';
 import { BackgroundJob } from '../../util/tasks/background-job.js';
 import { withSteps, type OnProgress } from '../../util/tasks/progress.js';
+import { ofBackups } from '../../domain/problems/operations/backups.js';
+import { uncoded } from '../../domain/problems/problem.js';
 
 /** A server that was lost fails a job before etcd shows the loss. */
 const LOSS_TIME: Milliseconds = 3_000;
@@ -98,9 +100,11 @@ export class Jobs {
     if (result === undefined) return;
     const elapsed = Math.round(monotonic() - start);
     await onResult({ ...result, member, elapsed, at: new Date().toISOString() });
-    const message =
-      result.problem ||
-      `the backup ${result.label} ${kind === 'backup' ? 'is complete' : 'has passed a restore'}`;
+    const problem =
+      result.problem === ''
+        ? ofBackups('backup-job-done', member, { kind, label: result.label })
+        : ofBackups('backup-job-failed', member, { kind, why: uncoded(result.problem) });
+    const message = problem.text;
     log[result.problem === '' ? 'info' : 'warn'](
       events.backupEnd,
       { job: kind, elapsed_ms: elapsed },
@@ -108,7 +112,7 @@ export class Jobs {
     );
     // The routine would push the failovers out of the history.
     if (request === undefined && result.problem === '') return;
-    const outcome = { result: result.problem === '' ? 'done' : 'stopped', message } as const;
+    const outcome = { result: result.problem === '' ? 'done' : 'stopped', message, problem } as const;
     const entry = { id: `${kind}-${began.getTime()}`, at: began.toISOString(), by: request?.by ?? '' };
     await journal.add({ ...entry, kind, text: `${kind} on ${member}`, elapsed, outcome }, signal);
   }

@@ -5,7 +5,7 @@ import { whyNoSandbox } from '../../adapters/postgres/disk/sandbox.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 import { removeTree } from '../../util/files/folders.js';
-import { PgBackRest, type OwnFileName } from '../../adapters/pgbackrest/pgbackrest.js';
+import { isOwnArchiveCommand, PgBackRest, type OwnFileName } from '../../adapters/pgbackrest/pgbackrest.js';
 import { statePath } from '../../util/files/state-paths.js';
 import type { OperationOf } from '../../domain/operations/operation.js';
 
@@ -77,7 +77,7 @@ export class RepositoryProbe {
       ['archive_command', 'archive_library'].map((name) => configuredValue(options, name, signal)),
     );
     const isOwn = (command = ''): boolean =>
-      ['', NO_ARCHIVE].includes(command) || command.includes('--stanza=pgcm archive-push');
+      ['', NO_ARCHIVE].includes(command) || isOwnArchiveCommand(command);
     if (!commands.every(isOwn) && !isForced) {
       throw new PgcmError(
         'refused',

@@ -1,6 +1,7 @@
 import { beginOf } from '../../adapters/postgres/wal/wal-segment.js';
 import type { OnProgress } from '../../util/tasks/progress.js';
 import { withHeartbeat } from '../../util/time/heartbeat.js';
+import { lastReplayedRecord, restoredSegments } from '../../adapters/postgres/output/replay-log.js';
 
 /** The WAL that a restored server replays. */
 export interface ReplaySpan {
@@ -19,11 +20,11 @@ export async function showingReplay<T>(
   let [start, isOver]: [bigint | undefined, boolean] = [undefined, false];
   const see = (text: string): void => {
     if (isOver) return;
-    if (text.includes('redo done at')) {
+    if (lastReplayedRecord(text) !== undefined) {
       onProgress('writing the replayed data');
       return;
     }
-    const names = text.match(/(?<=restored log file ")[\dA-F]{24}/g) ?? [];
+    const names = restoredSegments(text);
     const [first, last] = [names[0], names.at(-1)];
     if (first === undefined || last === undefined) return;
     start ??= beginOf(first, segmentSize);

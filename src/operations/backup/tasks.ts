@@ -7,6 +7,7 @@ import { RepositoryProbe } from './probe.js';
 import { RestoreTasks } from '../restore/restore-tasks.js';
 import { dropKept, requireKeptPermit } from '../../adapters/postgres/data/kept-data.js';
 import type { OnProgress } from '../../util/tasks/progress.js';
+import { PgBackRestError } from '../../adapters/pgbackrest/errors.js';
 
 export interface TaskParts {
   readonly store: Pick<BackupStore, 'repository'>;
@@ -40,7 +41,13 @@ export class Tasks {
     if (kind === 'swap') await this.#restore.swap(requireKind(operation, 'restore'), signal);
     else if (kind === 'discard')
       await dropKept(this.#options, requireKeptPermit(this.#options, 'restore', operation));
-    else return this.#probe.carryOut(kind, requireKind(operation, 'backup-setup'), signal);
+    else
+      return this.#probe
+        .carryOut(kind, requireKind(operation, 'backup-setup'), signal)
+        .catch((error: unknown) => {
+          // The outcome names the members itself, and shows an error that they share only once.
+          throw error instanceof PgBackRestError ? error.withoutMember : error;
+        });
     return [];
   }
 }

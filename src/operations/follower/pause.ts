@@ -4,14 +4,9 @@ import { parsePosition } from '../../domain/replication/wal-position.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import type { SeparateServer } from '../restore/separate-server.js';
 import type { FollowerFiles } from './files.js';
+import { endsPaused, hasLogged, RESUMED } from '../../adapters/postgres/output/replay-log.js';
 
 const STATE = 'SELECT pg_last_wal_replay_lsn()::text AS position, pg_is_wal_replay_paused() AS is_paused';
-
-const PAUSED = 'HINT:  Execute pg_wal_replay_resume() to continue';
-/** PostgreSQL does not log the end of a pause, so pgcm does. */
-const RESUMED = 'pgcm: the replay was resumed';
-/** PostgreSQL pauses by itself if the source has raised a limit. It then only needs a restart. */
-const NEEDS_LIMITS = 'WARNING:  hot standby is not possible';
 
 /**
  * Makes pg_wal_replay_pause() outlast the postmaster. While a pause is stored, the standby has no WAL beyond it. A
@@ -35,10 +30,10 @@ export class ReplayPause {
     const [row] = await server.query(STATE, signal).catch(() => []);
     const position = parsePosition(textOf(row?.['position']));
     if (position === undefined) {
-      // Only the log knows of a pause just before a crash, or under release 0.4.0.
+      // Only the log knows of a pause just before a crash.
       if (isLogged && stored === undefined) await files.savePause(await files.reportedPosition());
     } else if (row?.['is_paused'] === true) {
-      if ((await this.#log()).includes(NEEDS_LIMITS)) return;
+      if (hasLogged(await this.#log(), 'limits-too-low')) return;
       if (position !== stored) await files.savePause(position);
       this.#wasPaused = true;
     } else if (this.#wasPaused || isLogged) {
@@ -67,6 +62,3 @@ export class ReplayPause {
     return (await ifExists(this.#server.log())) ?? '';
   }
 }
-
-const endsPaused = (log: string): boolean =>
-  log.lastIndexOf(PAUSED) > Math.max(log.lastIndexOf(RESUMED), log.lastIndexOf('restored log file'));

@@ -5,7 +5,6 @@ import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import { mayReplaceFollowerData, type FollowerEvidence } from '../../domain/permits/follower-data.js';
 import { parsePosition } from '../../domain/replication/wal-position.js';
-import { formatAge } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -17,6 +16,8 @@ import { COPY_ANEW, routeOfSource, type SourceArchive } from './source-archive.j
 import { FollowerStandby } from './standby.js';
 import { unarchivedWal } from './unarchived.js';
 import { MAX_SILENCE, Unchanged, Unknowns, type Observed } from './unknowns.js';
+import { ofFollower } from '../../domain/problems/operations/backups.js';
+import { foreign, UNCODED, uncoded, type Problem } from '../../domain/problems/problem.js';
 
 const INTERVAL: Milliseconds = 5_000;
 
@@ -30,6 +31,10 @@ const MAX_ARCHIVING: Milliseconds = 60_000;
 /** The check of the host runs a dozen programs. */
 const HOST_INTERVAL: Milliseconds = 30_000;
 
+/** Stays the same while only the numbers in a problem change. */
+const causeOf = ({ code, text, values }: Problem): string =>
+  code === UNCODED ? text : JSON.stringify([code, values['part'], values['cause']]);
+
 /**
  * Keeps a follower's standby running, and decides which WAL it gets. Releasing whole segments keeps it on the source's
  * timeline. It also makes the delay: with recovery_min_apply_delay, a DROP TABLE would lock its table at once.
@@ -42,6 +47,8 @@ export class FollowerService {
   readonly #signs = new Unchanged();
   readonly #gap = new Unchanged();
   readonly #unknowns = new Unknowns();
+  /** The `causeOf` each problem in the last round. */
+  #logged: readonly string[] = [];
   #wasReady: { readonly at: Milliseconds; readonly site: string | undefined } | undefined;
 
   constructor(data: FollowerData, host: FutureHost | undefined, log: Log) {
@@ -65,24 +72,24 @@ export class FollowerService {
 
   async #iterate(signal: AbortSignal): Promise<void> {
     const { files, server } = this.#data;
-    const { lastCommitAt, awaited, problems: before = [] } = (await files.report()) ?? {};
+    const { lastCommitAt, awaited } = (await files.report()) ?? {};
     const seen: Observed = { lastCommitAt, awaited, problems: [] };
-    const note = (error: unknown): void => {
+    const note = (part: string, error: unknown): void => {
       signal.throwIfAborted();
-      seen.problems.push(describeError(error));
+      const [why, cause] = [foreign(describeError(error)), error instanceof PgcmError ? error.code : ''];
+      seen.problems.push(ofFollower('follower-part-failed', [], { part, cause, why }));
     };
     // Each part goes on if another fails. So the data stays readable while the repository is away.
-    await this.#watchStandby(seen, signal).catch(note);
-    await this.#watchArchive(seen, signal).catch(note);
-    await this.#watchHost(signal).catch(note);
+    await this.#watchStandby(seen, signal).catch((error: unknown) => note('standby', error));
+    await this.#watchArchive(seen, signal).catch((error: unknown) => note('archive', error));
+    await this.#watchHost(signal).catch((error: unknown) => note('host', error));
     if (seen.silence === undefined) this.#signs.forget();
     this.#unknowns.checkLag(seen, server.logFile);
-    await files.saveReport(seen);
+    await files.saveReport({ ...seen, problems: seen.problems.map(({ text }) => text) });
     await server.trimLog();
-    const withoutNumbers = (text: string): string => text.replaceAll(/[\d.]+\w*/g, '');
-    for (const error of seen.problems)
-      if (!before.map(withoutNumbers).includes(withoutNumbers(error)))
-        this.#log.warn(events.backupError, { error }, 'the follower has a problem');
+    for (const { text } of seen.problems.filter((one) => !this.#logged.includes(causeOf(one))))
+      this.#log.warn(events.backupError, { error: text }, 'the follower has a problem');
+    this.#logged = seen.problems.map(causeOf);
   }
 
   async #watchStandby(seen: Observed, signal: AbortSignal): Promise<void> {
@@ -92,15 +99,12 @@ export class FollowerService {
         'a takeover was interrupted. To finish it, run: pgcm init --from-backup KIT',
       );
     await this.#standby.keepRunning(signal);
-    seen.problems.push(...this.#standby.warnings);
+    seen.problems.push(...this.#standby.warnings.map(uncoded));
     await this.#data.pause.reconcile(signal);
-    if ((await this.#data.files.pause()) !== undefined)
-      seen.problems.push(
-        'the replay is paused. To go on, run there: SELECT pg_wal_replay_resume(). A takeover replays the rest, unless it has --to',
-      );
+    if ((await this.#data.files.pause()) !== undefined) seen.problems.push(ofFollower('follower-paused', []));
     const { position, lastCommitAt = seen.lastCommitAt } = await this.#standby.progress(signal);
     Object.assign(seen, { position, lastCommitAt });
-    seen.problems.push(...(await this.#standby.lacksOfDatabases(signal)));
+    seen.problems.push(...(await this.#standby.lacksOfDatabases(signal)).map(uncoded));
   }
 
   async #watchHost(signal: AbortSignal): Promise<void> {
@@ -120,10 +124,7 @@ export class FollowerService {
     const signs = await signsIn(tool, signal);
     seen.silence = { signs, span: this.#signs.spanOf(signs) };
     if (seen.silence.span > MAX_SILENCE)
-      seen.problems.push(
-        `the source has written nothing to the repository for ${formatAge(seen.silence.span)}, not even its heartbeat. ` +
-          'Check its backups. If it is lost, take over: pgcm init --from-backup KIT',
-      );
+      seen.problems.push(ofFollower('follower-source-silent', [], { span: seen.silence.span }));
 
     const released = await files.released();
     if (released === undefined) return this.#copyAgain(route, { isComplete: false }, seen, signal);
@@ -169,7 +170,7 @@ export class FollowerService {
     if (await archive.isGap(missing, signal)) {
       if (this.#gap.spanOf(missing) > GAP_GRACE)
         seen.problems.push(
-          `the archive has a gap at ${missing}. On the source, run: pgcm backup now. Then run here: ${COPY_ANEW}${await earlier.advice()}`,
+          ofFollower('follower-gap', [], { segment: missing, earlier: uncoded(await earlier.advice()) }),
         );
       if (missing === next) return;
     }
@@ -178,9 +179,7 @@ export class FollowerService {
     if (isMidway && storedAt === undefined) return;
     seen.behind = storedAt === undefined ? 0 : Math.max(1, Date.now() - storedAt.getTime());
     if (seen.behind > record.delay + MAX_LAG)
-      seen.problems.push(
-        `the replay is ${formatAge(seen.behind)} behind. If it does not catch up, end long queries here, and see ${server.logFile}`,
-      );
+      seen.problems.push(ofFollower('follower-behind', [], { span: seen.behind, logFile: server.logFile }));
   }
 
   async #measureLoss(
@@ -199,9 +198,7 @@ export class FollowerService {
     Object.assign(seen, unarchivedWal(told, archived, seen.awaited, Date.now()));
     const waited = Date.now() - (seen.awaited?.since ?? Infinity);
     if (waited > MAX_ARCHIVING)
-      seen.problems.push(
-        `the source has WAL that has not reached the archive for ${formatAge(waited)}. A takeover would lose its commits. On the source, run: pgcm status`,
-      );
+      seen.problems.push(ofFollower('follower-wal-unarchived', [], { span: waited }));
     this.#unknowns.checkLoss(seen, signs);
   }
 

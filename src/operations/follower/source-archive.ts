@@ -8,8 +8,9 @@ import { TIMELINES_AHEAD } from '../restore/member-data.js';
 import { findRoute, type RestoreRoute } from '../restore/route.js';
 import { timelineOfSegment } from '../../domain/replication/ancestry.js';
 import type { EarlierArchive } from './earlier.js';
+import { COPY_ANEW } from '../../domain/problems/operations/backups.js';
 
-export const COPY_ANEW = 'pgcm init --from-backup KIT --follow --discard-data';
+export { COPY_ANEW };
 
 /** @throws PgcmError `refused` unless the repository serves this database */
 export async function routeOfSource(

@@ -33,6 +33,7 @@ import { AS_REPLAYED } from '../../domain/backup/restore-target.js';
 import { hasEndedEarly } from '../restore/last-segment.js';
 import { anyRepository } from './earlier.js';
 import { planTakeover, TAKE_AS_IT_IS, type TakeoverPlan, type TakeoverSource } from './takeover-plan.js';
+import { lastReplayedCommitTime } from '../../adapters/postgres/output/replay-log.js';
 
 /** Makes a follower's data that of a new cluster's first member. It can be repeated after an interruption. */
 export class FollowerTakeover {
@@ -255,7 +256,7 @@ export class FollowerTakeover {
   async #describeLastCommit(): Promise<string> {
     const { files, server } = this.#data;
     const report = await files.report();
-    const [, logged] = /last completed transaction was at log time (.*)/.exec(await server.log()) ?? [];
+    const logged = lastReplayedCommitTime(await server.log());
     const lastCommitAt = logged === undefined ? report?.lastCommitAt : new Date(logged).toISOString();
     await files.saveReport({ problems: [], ...report, lastCommitAt });
     return lastCommitAt === undefined

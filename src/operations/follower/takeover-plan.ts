@@ -9,7 +9,7 @@ import { requireReady, type FutureHost } from './readiness.js';
 import { commitTimeText, eventsBackwards, findStop, type StopPoint } from './stop-point.js';
 import { COPY_ANEW, routeOfSource, SourceArchive } from './source-archive.js';
 import { AS_REPLAYED, describeTarget } from '../../domain/backup/restore-target.js';
-import { UNDECRYPTABLE } from '../../adapters/pgbackrest/reasons.js';
+import { PgBackRestError } from '../../adapters/pgbackrest/errors.js';
 
 export const TAKE_AS_IT_IS = `To take over with what this host has, add: --to ${AS_REPLAYED}`;
 
@@ -56,7 +56,7 @@ export async function planTakeover(
   await tool.configure(repository, policy);
   const route = await routeOfSource(tool, data.record.system, signal).catch((error: unknown) => {
     signal.throwIfAborted();
-    if (describeError(error).includes(UNDECRYPTABLE)) throw error;
+    if (error instanceof PgBackRestError && error.isUndecryptable) throw error;
     if (isAsReplayed && isForced) return undefined;
     throw new PgcmError(
       'refused',

@@ -1,23 +1,15 @@
 import { describeJob, operationJob } from '../../domain/operations/jobs.js';
 import { configurationOf, settingsPartOf, type Spec } from '../../domain/operations/spec.js';
 import { isSameConfiguration } from '../../domain/operations/spec-changes.js';
-import {
-  active,
-  answers,
-  end,
-  named,
-  orders,
-  present,
-  problems,
-  refuseAbsent,
-  type WorldOf,
-  type StepChange,
-} from '../planning.js';
-import { occupied, step, successors, type Next, type Planner } from '../planning.js';
-import { pendingSettings, restartAdvice } from '../restart-needs.js';
+import { active, answers, end, endIfFailed, failureOf, named, occupied, orders } from '../planning.js';
+import { present, refuseAbsent, step, successors } from '../planning.js';
+import type { Next, Planner, StepChange, World, WorldOf } from '../planning.js';
+import { pendingSettings } from '../restart-needs.js';
 import { withRestartFor, allowsRestart } from '../../domain/operations/requests.js';
-import type { OperationOf } from '../../domain/operations/operation.js';
+import type { Operation, OperationOf } from '../../domain/operations/operation.js';
 import { NO_PROGRESS } from '../../domain/operations/progress.js';
+import { ended, warningsText } from '../../domain/problems/operations/outcomes.js';
+import { uncoded, type Problem } from '../../domain/problems/problem.js';
 
 /** `pgcm config` and `pgcm member set`: every member validates a proposal, the standbys try it, and then it is stored. */
 export const configure: Planner<'configure'> = {
@@ -27,7 +19,7 @@ export const configure: Planner<'configure'> = {
     if (refusal !== undefined) return refusal;
     if (world.operation.proposal === undefined)
       return world.operation.isDryRun && settingsToRestartFor(world).length === 0
-        ? end('done', 'nothing would change')
+        ? end('done', ended('change-is-empty', []))
         : inEffect(world);
     const members = affected(world, present(world));
     const text = members.length === 0 ? '' : `PostgreSQL validates the change on ${named(members)}`;
@@ -38,22 +30,22 @@ export const configure: Planner<'configure'> = {
   },
 
   check(world) {
-    if (problems(world) !== '') return end('refused', problems(world));
-    const warnings = [...new Set(answers(world).flatMap((answer) => answer.warnings ?? []))];
-    const warning = warnings.map((one) => `. Warning: ${one}`).join('');
+    const refusal = endIfFailed(world, 'refused');
+    if (refusal !== undefined) return refusal;
+    const warnings = [...new Set(answers(world).flatMap((answer) => answer.warnings ?? []))].map(uncoded);
     // These answers name only the settings that this change touches.
     const settings = pendingSettings(world);
     const restartsFor = withRestartFor(world.operation.restartsFor, settings);
     if (world.operation.isDryRun) {
-      const restart = settings.length === 0 ? '' : ` A restart would be needed for ${named(settings)}.`;
-      const text = `the change is valid.${restart} Storing it closes no connection${warning}`;
+      const valid = ended('change-is-valid', [], { pending: settings, warnings });
       return settings.length === 0 || restartsFor === 'none'
-        ? end('done', text)
-        : beginRestart({ ...world, operation: { ...world.operation, restartsFor } }, text);
+        ? end('done', valid)
+        : beginRestart({ ...world, operation: { ...world.operation, restartsFor } }, valid.text);
     }
     const trying = affected(world, present(world)).filter((name) => name !== world.primary);
     const text =
-      (trying.length === 0 ? 'the change is valid' : `trying the change on ${named(trying)}`) + warning;
+      (trying.length === 0 ? 'the change is valid' : `trying the change on ${named(trying)}`) +
+      warningsText({ warnings });
     // This stores the present spec too. Members follow only a spec that exists, so they need one to go back to.
     return step(
       world,
@@ -66,7 +58,8 @@ export const configure: Planner<'configure'> = {
 
   try(world) {
     const { spec, operation } = world;
-    if (problems(world) !== '') return end('undone', `${problems(world)}. All members keep their settings`);
+    const why = failureOf(world);
+    if (why !== undefined) return end('undone', ended('change-undone', why.hosts, { why }));
     const revision = Math.max(spec.revision, ...answers(world).map((answer) => answer.revision)) + 1;
     const working = (operation.settings.length > 0 ? spec.working : undefined) ?? settingsPartOf(spec);
     const change: StepChange<OperationOf<'configure'>> = {
@@ -84,16 +77,14 @@ export const configure: Planner<'configure'> = {
 };
 
 function inEffect(world: WorldOf<'configure'>): Next {
-  const stored = `revision ${world.spec.revision} is`;
-  if (problems(world) !== '') return end('stopped', `${stored} stored, but has failed on ${problems(world)}`);
+  const { revision } = world.spec;
+  const why = failureOf(world);
+  if (why !== undefined) return end('stopped', ended('change-failed', why.hosts, { revision, why }));
   const settings = settingsToRestartFor(world);
   if (settings.length === 0) {
-    const state = pendingSettings(world).length === 0 ? 'in effect' : 'stored';
     const absent = active(world).filter((name) => !present(world).includes(name));
-    const later = absent.length === 0 ? '' : `. ${named(absent)} gets it when its pgcm supervise is back`;
-    const unasked =
-      occupied(world).length === 0 ? '' : `. ${named(occupied(world))} gets it as soon as it can`;
-    return end('done', `${stored} ${state}${later}${unasked}${restartAdvice(world)}`);
+    const values = { revision, pending: pendingSettings(world), absent, occupied: occupied(world) };
+    return end('done', ended('change-stored', [], values));
   }
   return beginRestart(world, `a restart is needed for ${named(settings)}`);
 }
@@ -101,10 +92,8 @@ function inEffect(world: WorldOf<'configure'>): Next {
 /** The restart takes the members' last answers for its own. */
 function beginRestart(world: WorldOf<'configure'>, text: string): Next {
   if (world.passed !== undefined) {
-    const why = `${describeJob(operationJob(world.passed))}. Then run: pgcm restart --pending`;
-    return world.operation.isDryRun
-      ? end('refused', why)
-      : end('stopped', `revision ${world.spec.revision} is stored, but no member was restarted: ${why}`);
+    const why = ended('restart-behind-job', [], { job: asJob(world.passed) });
+    return world.operation.isDryRun ? end('refused', why) : endWithoutRestart(world, why);
   }
   const operation: OperationOf<'restart'> = {
     ...NO_PROGRESS.restart,
@@ -117,6 +106,11 @@ function beginRestart(world: WorldOf<'configure'>, text: string): Next {
   };
   return { kind: 'step', text, operation };
 }
+
+export const endWithoutRestart = ({ spec: { revision } }: World, why: Problem): Next =>
+  end('stopped', ended('stored-without-restart', why.hosts, { revision, why, cause: why.code }));
+
+const asJob = (operation: Operation): Problem => uncoded(describeJob(operationJob(operation)));
 
 const settingsToRestartFor = (world: WorldOf<'configure'>): readonly string[] =>
   pendingSettings(world).filter((name) => allowsRestart(world.operation.restartsFor, name));
@@ -133,28 +127,15 @@ function affected(world: WorldOf<'configure'>, members: readonly string[]): read
 
 function whyNot(world: WorldOf<'configure'>, proposal: Spec): Next | undefined {
   const { spec, isStrict } = world;
-  if (proposal.revision !== spec.revision) {
-    return end(
-      'refused',
-      'the configuration has changed meanwhile. See `pgcm config history`, and try again',
-    );
-  }
+  if (proposal.revision !== spec.revision) return end('refused', ended('change-outdated', []));
   if (world.operation.isForced) return undefined;
   const unasked = affected(world, occupied(world));
-  if (world.passed !== undefined && unasked.length > 0 && affected(world, present(world)).length === 0) {
-    const why = `${named(unasked)} cannot validate the change: ${describeJob(operationJob(world.passed))}`;
-    return end('refused', `${why}. To store the change unchecked, add --force`);
-  }
-  const ahead = answers(world).filter(({ revision }) => revision > spec.revision);
-  if (ahead.length > 0) {
-    const why = `${named(ahead.map(({ member }) => member))} got newer settings than etcd has. Was etcd restored?`;
-    const advice =
-      'Look at pgcm.conf in the data directory, and enter its settings with: pgcm config edit --force';
-    return end('refused', `${why} ${advice}`);
-  }
+  if (world.passed !== undefined && unasked.length > 0 && affected(world, present(world)).length === 0)
+    return end('refused', ended('change-unchecked', unasked, { job: asJob(world.passed) }));
+  const ahead = answers(world).flatMap(({ member, revision }) => (revision > spec.revision ? member : []));
+  if (ahead.length > 0) return end('refused', ended('settings-ahead-of-etcd', ahead));
   const willBeStrict = proposal.syncMode === undefined ? isStrict : proposal.syncMode === 'strict';
   const isBlocked = isStrict && successors(world).length === 0;
   if (!willBeStrict || isBlocked || successors({ ...world, spec: proposal }).length > 0) return undefined;
-  const why = 'all commits would wait, because sync-mode would be strict, and no standby could confirm them';
-  return end('refused', `${why}. To accept this, add --force`);
+  return end('refused', ended('change-blocks-commits', []));
 }

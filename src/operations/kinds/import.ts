@@ -1,6 +1,5 @@
 import { end, refuseAbsent, step, wait, type Planner } from '../planning.js';
-
-const NO_PRIMARY = 'the cluster has a primary';
+import { until } from '../../domain/problems/operations/outcomes.js';
 
 /**
  * `pgcm import`. Whichever member is the primary does the work (see import/keeper.ts), because a switch needs the same
@@ -17,11 +16,11 @@ export const importing: Planner<'import'> = {
     return refuseAbsent(world, needed) ?? step(world, 'work', '');
   },
 
-  work({ primary, operation: { isCancelled, waitsFor } }) {
-    if (primary !== '') return wait(waitsFor === NO_PRIMARY ? '' : waitsFor, [primary]);
+  work({ primary, operation: { isCancelled, waitsFor, wait: reason } }) {
+    if (primary !== '') return wait(until.is(reason, 'until-primary') ? '' : waitsFor, [primary]);
     return isCancelled
       ? end('stopped', 'the cluster has no primary, so pgcm could not clean up yet. See: pgcm status')
-      : wait(NO_PRIMARY);
+      : wait(until('until-primary', []));
   },
 
   done: ({ operation }) => end('done', operation.failure),

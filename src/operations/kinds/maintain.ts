@@ -1,19 +1,9 @@
 import { memberIn, withMember, type Spec } from '../../domain/operations/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { moveNote, refuseLastStandby, stopEffect, SWITCHOVER_EFFECT } from '../phases.js';
-import { untilMoved, untilSpared, untilTried } from '../phases.js';
-import {
-  end,
-  reportOf,
-  step,
-  streams,
-  successors,
-  wait,
-  waitAtMost,
-  stoodStill,
-  type WorldOf,
-} from '../planning.js';
-import type { Planner } from '../planning.js';
+import { effectOfStop, moveNote, refuseLastStandby, untilMoved, untilSpared, untilTried } from '../phases.js';
+import { end, reportOf, step, stoodStill, streams, successors, wait, waitAtMost } from '../planning.js';
+import type { Planner, WorldOf } from '../planning.js';
+import { ended, until } from '../../domain/problems/operations/outcomes.js';
 
 const LIMIT: Milliseconds = 120_000;
 
@@ -21,26 +11,27 @@ const LIMIT: Milliseconds = 120_000;
 export const maintain: Planner<'maintain'> = {
   begin(world) {
     const member = memberOf(world);
-    const isOn = world.operation.action === 'on';
-    if (memberIn(world.spec, member).maintenance === isOn) {
-      return end('done', `${member} is ${isOn ? 'already' : 'not'} in maintenance`);
-    }
-    if (!isOn) {
-      if (world.operation.isDryRun) return end('done', `pgcm would run PostgreSQL on ${member} again`);
-      return end('done', `pgcm runs PostgreSQL on ${member} again`, changed(world, false));
-    }
+    const { action, isDryRun } = world.operation;
+    const isOn = action === 'on';
+    if (memberIn(world.spec, member).maintenance === isOn)
+      return end('done', ended('maintenance-unchanged', member, { isOn }));
+    if (!isOn)
+      return end(
+        'done',
+        ended('maintenance-ended', member, { isDryRun }),
+        isDryRun ? undefined : changed(world, false),
+      );
     const isPrimary = member === world.primary;
-    if (isPrimary && successors(world).length === 0) {
-      return end('refused', `no standby can take over from ${member}. See: pgcm status`);
-    }
+    if (isPrimary && successors(world).length === 0)
+      return end('refused', ended('maintenance-lacks-successor', member));
     // After the switchover, the old primary would be the only standby.
     const after = isPrimary && successors(world).length === 1;
     const refusal = refuseLastStandby(after ? { ...world, entitled: [member], reports: [] } : world, member);
     if (refusal !== undefined) return refusal;
-    if (world.operation.isDryRun) {
-      const effect = isPrimary ? `The primary would move. ${SWITCHOVER_EFFECT}` : stopEffect(world, member);
+    if (isDryRun) {
+      const effect = isPrimary ? undefined : effectOfStop(world, member);
       const trial = isPrimary ? untilTried(world, []) : undefined;
-      return trial ?? end('done', `pgcm would leave ${member} alone. ${effect}`);
+      return trial ?? end('done', ended('maintenance-would-begin', member, { effect }));
     }
     return isPrimary
       ? step(world, 'move', '', { from: member })
@@ -53,7 +44,7 @@ export const maintain: Planner<'maintain'> = {
   rejoin: (world) =>
     streams(world, memberOf(world)) || stoodStill(world, [memberOf(world)]) >= LIMIT
       ? step(world, 'spare', '')
-      : wait(`${memberOf(world)} is a standby`, [memberOf(world)]),
+      : wait(until('until-standby', memberOf(world)), [memberOf(world)]),
 
   spare(world) {
     const member = memberOf(world);
@@ -67,20 +58,14 @@ export const maintain: Planner<'maintain'> = {
 
   leave(world) {
     const member = memberOf(world);
-    if (member === world.primary) {
-      return end('undone', `${member} has become the primary meanwhile. Try again`, changed(world, false));
-    }
+    if (member === world.primary)
+      return end('undone', ended('maintenance-member-promoted', member), changed(world, false));
     if (world.entitled.includes(member))
-      return waitAtMost(world, LIMIT, `commits no longer wait for ${member}`);
+      return waitAtMost(world, LIMIT, until('until-not-synchronous', member));
     const { state, readers } = reportOf(world, member) ?? {};
     if (state === 'standby' && readers !== 'gone')
-      return waitAtMost(world, LIMIT, `the readers have left ${member}`);
-    const postgres =
-      state === 'standby' ? 'and PostgreSQL keeps running' : 'where no standby is known to run';
-    return end(
-      'done',
-      `pgcm leaves ${member} alone, ${postgres}. To end this, run: pgcm maintenance off ${member}`,
-    );
+      return waitAtMost(world, LIMIT, until('until-readers-left', member));
+    return end('done', ended('maintenance-begun', member, { isRunning: state === 'standby' }));
   },
 };
 

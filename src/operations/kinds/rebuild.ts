@@ -1,20 +1,10 @@
 import { memberIn } from '../../domain/operations/spec.js';
-import { adviceForKept } from '../../domain/replication/lost-wal.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { refuseLastStandby, stopEffect, untilSpared } from '../phases.js';
-import {
-  answerOf,
-  end,
-  orders,
-  refuseLayout,
-  reportOf,
-  step,
-  streams,
-  wait,
-  waitAtMost,
-  type WorldOf,
-} from '../planning.js';
-import type { Next, Planner } from '../planning.js';
+import { effectOfStop, refuseLastStandby, stopEffect, untilSpared } from '../phases.js';
+import { answerOf, end, endIfFailed, orders, refuseLayout, reportOf, step, streams } from '../planning.js';
+import { wait, waitAtMost, type Next, type Planner, type WorldOf } from '../planning.js';
+import { ended, until } from '../../domain/problems/operations/outcomes.js';
+import { uncoded } from '../../domain/problems/problem.js';
 
 const RETURN_LIMIT: Milliseconds = 60 * 60_000;
 const FIRST_START: Milliseconds = 15_000;
@@ -30,10 +20,11 @@ export const rebuild: Planner<'rebuild'> = {
       refuseLastStandby(world, member);
     if (refusal !== undefined) return refusal;
     if (!world.operation.isDryRun) return step(world, 'spare', '', { spared: member });
-    const copy = `stop ${member}, ${world.operation.discardsData ? 'give up its data, ' : ''}and copy ${source(world)} to it`;
-    const kept = reportOf(world, member)?.keptCommits;
-    const loss = kept === undefined ? '' : `${kept}. These would be lost. `;
-    return end('done', `pgcm would ${copy}. ${loss}${stopEffect(world, member)}`);
+    const { usesBackup, discardsData } = world.operation;
+    const commits = reportOf(world, member)?.keptCommits;
+    const loss = { kept: commits === undefined ? undefined : uncoded(commits), discardsData };
+    const values = { ...loss, usesBackup, source: world.primary, effect: effectOfStop(world, member) };
+    return end('done', ended('rebuild-would-copy', member, values));
   },
 
   spare(world) {
@@ -48,23 +39,22 @@ export const rebuild: Planner<'rebuild'> = {
 
   copy(world) {
     const { spared } = world.operation;
-    if (spared === world.primary)
-      return end('stopped', `${spared} has become the primary, and keeps its data`);
-    const answer = answerOf(world, spared);
+    if (spared === world.primary) return end('stopped', ended('rebuild-member-promoted', spared));
     // A copy may take days, and begins again when its host returns. So this wait has no limit.
-    if (answer === undefined) return wait(`${spared} has the copy`);
-    if (answer.problem !== '') return end('stopped', `${spared}: ${answer.problem}`);
-    return step(world, 'start', `the copy is complete, and ${spared} starts`);
+    if (answerOf(world, spared) === undefined) return wait(until('until-copied', spared));
+    return (
+      endIfFailed(world, 'stopped') ?? step(world, 'start', `the copy is complete, and ${spared} starts`)
+    );
   },
 
   start(world) {
     const { spared } = world.operation;
-    if (streams(world, spared)) return end('done', `${spared} has a new copy of the data, and streams`);
+    if (streams(world, spared)) return end('done', ended('rebuilt', spared));
     const { state, problem } = reportOf(world, spared) ?? {};
     // At first, the report may still say why the old data failed.
     if (state === 'stopped' && problem !== undefined && world.waited > FIRST_START)
-      return end('stopped', `${spared} does not start: ${problem}`);
-    return waitAtMost(world, RETURN_LIMIT, `${spared} streams`, [spared]);
+      return end('stopped', ended('rebuilt-does-not-start', spared, { why: uncoded(problem) }));
+    return waitAtMost(world, RETURN_LIMIT, until('until-streaming', spared), [spared]);
   },
 };
 
@@ -73,16 +63,14 @@ const source = (world: WorldOf<'rebuild'>): string =>
 
 function whyNot(world: WorldOf<'rebuild'>, member: string): Next | undefined {
   const report = reportOf(world, member);
-  if (member === world.primary)
-    return end('refused', `${member} is the primary. Move it first: pgcm failover`);
+  if (member === world.primary) return end('refused', ended('rebuild-of-primary', member));
   if (world.operation.usesBackup && world.spec.backup?.isOn !== true)
-    return end('refused', 'pgcm makes no backups of this cluster');
-  if (memberIn(world.spec, member).maintenance) {
-    return end('refused', `${member} is in maintenance. To end that, run: pgcm maintenance off ${member}`);
-  }
-  if (report === undefined)
-    return end('refused', `pgcm supervise on ${member} is down, or cannot reach etcd`);
+    return end('refused', ended('rebuild-without-backups', []));
+  if (memberIn(world.spec, member).maintenance)
+    return end('refused', ended('needed-member-in-maintenance', member));
+  if (report === undefined) return end('refused', ended('rebuild-member-absent', member));
   if (report.keptCommits !== undefined && !world.operation.discardsData)
-    return end('refused', `${report.keptCommits}. ${adviceForKept(member)}`);
-  return report.state === 'foreign' ? end('refused', `${member}: ${report.doing}`) : undefined;
+    return end('refused', ended('rebuild-loses-commits', member, { kept: uncoded(report.keptCommits) }));
+  if (report.state !== 'foreign') return undefined;
+  return end('refused', ended('rebuild-of-foreign-data', member, { why: uncoded(report.doing) }));
 }

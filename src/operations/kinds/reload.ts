@@ -1,6 +1,7 @@
-import { active, answers, end, named, orders, present, problems, refuseAbsent, step } from '../planning.js';
-import type { Planner } from '../planning.js';
-import { restartAdvice } from '../restart-needs.js';
+import { active, answers, end, endIfFailed, failureOf, named, orders, present, step } from '../planning.js';
+import { refuseAbsent, type Planner } from '../planning.js';
+import { pendingSettings } from '../restart-needs.js';
+import { ended } from '../../domain/problems/operations/outcomes.js';
 
 /** `pgcm reload`. The standbys reload first, so that a mistake in the files shows there. */
 export const reload: Planner<'reload'> = {
@@ -8,18 +9,14 @@ export const reload: Planner<'reload'> = {
     const standbys = present(world).filter((name) => name !== world.primary);
     const refusal = refuseAbsent(world, active(world));
     if (refusal !== undefined) return refusal;
-    if (world.operation.isDryRun) {
-      return end(
-        'done',
-        `pgcm would reload ${named([...standbys, world.primary])}. Clients would notice nothing`,
-      );
-    }
+    if (world.operation.isDryRun) return end('done', ended('would-reload', [...standbys, world.primary]));
     const text = standbys.length === 0 ? '' : `reloading ${named(standbys)}`;
     return step(world, 'standbys', text, { orders: orders(world, 'reload', standbys) });
   },
 
   standbys(world) {
-    if (problems(world) !== '') return end('stopped', `${problems(world)}. The primary has not reloaded`);
+    const why = failureOf(world);
+    if (why !== undefined) return end('stopped', ended('reload-failed-on-standbys', why.hosts, { why }));
     const { primary } = world;
     const others = present(world).filter((name) => name !== primary);
     return step(world, 'primary', `reloading ${primary}`, {
@@ -28,8 +25,10 @@ export const reload: Planner<'reload'> = {
   },
 
   primary(world) {
-    if (problems(world) !== '') return end('stopped', problems(world));
-    const members = named(answers(world).map(({ member }) => member));
-    return end('done', `PostgreSQL has reloaded its configuration on ${members}${restartAdvice(world)}`);
+    const members = answers(world).map(({ member }) => member);
+    return (
+      endIfFailed(world, 'stopped') ??
+      end('done', ended('reloaded', members, { pending: pendingSettings(world) }))
+    );
   },
 };

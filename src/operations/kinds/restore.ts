@@ -17,6 +17,7 @@ import {
 import { step, streams, wait, waitAtMost, type Next, type Planner } from '../planning.js';
 import type { OperationOf } from '../../domain/operations/operation.js';
 import { isRefresh, whyNoRefresh } from '../../domain/backup/refresh.js';
+import { ended, until } from '../../domain/problems/operations/outcomes.js';
 
 const STOP_LIMIT: Milliseconds = 5 * 60_000;
 const START_LIMIT: Milliseconds = 15 * 60_000;
@@ -33,11 +34,7 @@ export const restore: Planner<'restore'> = {
     const why = refresher === undefined ? undefined : whyNoRefresh(spec, refresher);
     if (why !== undefined) return end('refused', why);
     const resting = spec.members.find(({ maintenance, name }) => maintenance && members.includes(name))?.name;
-    if (resting !== undefined)
-      return end(
-        'refused',
-        `${resting} is in maintenance. To end that, run: pgcm maintenance off ${resting}`,
-      );
+    if (resting !== undefined) return end('refused', ended('needed-member-in-maintenance', resting));
     const refusal = refuseAbsent(world, members);
     if (refusal !== undefined) return refusal;
     const only = world.operation.action === 'undo' ? (spec.restored?.keeper ?? '') : refresher;
@@ -116,7 +113,7 @@ export const restore: Planner<'restore'> = {
       (name) =>
         name !== primary && !(streams(world, name) && reportOf(world, name)?.record === world.timeline),
     );
-    if (primary === '') return waitAtMost(world, START_LIMIT, 'the cluster has a primary');
+    if (primary === '') return waitAtMost(world, START_LIMIT, until('until-primary', []));
     if (behind.length > 0) return wait(`the WAL streams to ${named(behind)}`, behind);
     // An absent member could not delete its old data, and nothing would remind of it.
     if (isRefresh(world.operation) && absent(world).length === 0) return discard(world);

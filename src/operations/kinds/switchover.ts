@@ -1,12 +1,13 @@
-import { moveNote, untilMoved } from '../phases.js';
+import { movedOtherwise, untilMoved } from '../phases.js';
 import { end, step, type Planner } from '../planning.js';
+import { ended } from '../../domain/problems/operations/outcomes.js';
 
 /** `pgcm failover --at TIME`. */
 export const switchover: Planner<'switchover'> = {
   begin(world) {
     const { operation, primary } = world;
-    if (operation.members.includes(primary)) return end('done', `${primary} is already the primary`);
-    if (operation.isDryRun) return end('done', `pgcm would move the primary away from ${primary}`);
+    if (operation.members.includes(primary)) return end('done', ended('primary-already', primary));
+    if (operation.isDryRun) return end('done', ended('primary-would-move', primary));
     return step(world, 'move', '', { from: primary });
   },
 
@@ -15,7 +16,7 @@ export const switchover: Planner<'switchover'> = {
     const next = untilMoved(world, wanted);
     if (next !== undefined) return next;
     return wanted === '' || wanted === world.primary
-      ? end('done', moveNote(world) || `${world.primary} is the primary now`)
-      : end('stopped', `${world.primary} has become the primary instead of ${wanted}. See: pgcm history`);
+      ? end('done', movedOtherwise(world) ?? ended('primary-moved', world.primary))
+      : end('stopped', ended('moved-elsewhere', world.primary, { wanted }));
   },
 };

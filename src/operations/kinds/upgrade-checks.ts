@@ -58,7 +58,7 @@ export const checks: Pick<Planner<'upgrade'>, 'begin' | 'survey' | 'rehearse' | 
     if (trial.kind === 'none') return startPause(world, true);
     if (trial.kind !== 'ended' || answers(world).length < operation.orders.length)
       return waitAtMost(world, SURVEY_LIMIT, 'all members are checked');
-    const obstacles = [...trial.problems, ...foundByMembers(world), ...tooOld(world)];
+    const obstacles = [...trial.problems, ...foundByMembers(world)];
     const next =
       answerOf(world, operation.from)?.upgrade?.canRehearse === true
         ? step(world, 'rehearse', `rehearsing on ${operation.from}, with a copy of the schema`, {
@@ -111,15 +111,6 @@ function withObstacles(next: PlannedStep<OperationOf<'upgrade'>>, found: readonl
 
 const foundByMembers = (world: WorldOf<'upgrade'>): readonly string[] =>
   listedOnce(world, ({ problem, upgrade }) => [problem, ...(upgrade?.lines ?? [])].filter(Boolean));
-
-function tooOld(world: WorldOf<'upgrade'>): readonly string[] {
-  if (!answers(world).some(({ upgrade }) => (upgrade?.tablespaces ?? 0) > 0)) return [];
-  return listedOnce(world, ({ upgrade }) =>
-    upgrade?.canRehearse !== undefined && upgrade.tablespaces === undefined
-      ? ['pgcm is too old there to upgrade tablespaces. Update it first']
-      : [],
-  );
-}
 
 const movedFiles = (world: WorldOf<'upgrade'>): readonly string[] =>
   listedOnce(world, ({ upgrade }) =>

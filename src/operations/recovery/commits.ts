@@ -1,24 +1,16 @@
 import type { LostCommits, LostHost } from '../../domain/replication/recovery.js';
-import type { WalFiles, WalRecord } from './wal-files.js';
+import type { WalFiles } from './wal-files.js';
 import { forkOf, OPEN_END } from '../../domain/replication/ancestry.js';
 import { mayHideCommits } from '../../adapters/postgres/wal/wal-reader.js';
+import {
+  changesRows,
+  commitIn,
+  isHousekeeping,
+  newestXidIn,
+} from '../../adapters/postgres/output/waldump.js';
+import type { WalCommit, WalRecord } from '../../adapters/postgres/output/waldump.js';
 
 /** Finds commits in the WAL. */
-
-const COMMIT = /^COMMIT(?:_PREPARED (\d+):)? (\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d\.\d{3})/;
-
-interface Commit {
-  readonly at: string;
-  readonly xid: number;
-  readonly subtransactions: readonly number[];
-}
-
-function commitIn({ manager, xid, text }: WalRecord): Commit | undefined {
-  const [, prepared, day, time] = (manager === 'Transaction' && COMMIT.exec(text)) || [];
-  if (day === undefined || time === undefined) return undefined;
-  const subtransactions = /; subxacts:((?: \d+)+)/.exec(text)?.[1]?.trim().split(' ').map(Number) ?? [];
-  return { at: `${day}T${time}Z`, xid: Number(prepared ?? xid), subtransactions };
-}
 
 /** @param last where the last record of the replay begins */
 export async function lastCommitTime(
@@ -37,17 +29,6 @@ export async function lastCommitTime(
   }
 }
 
-const ROW_CHANGE = /^(?:MULTI_INSERT|INSERT|UPDATE|HOT_UPDATE|DELETE)\b/;
-
-/** The files of pg_statistic, pg_statistic_ext_data and their TOAST tables, which autovacuum's ANALYZE writes. */
-const STATISTICS = /blkref #0: rel \d+\/\d+\/(?:2619|2840|3429|3430) /;
-
-const changesRows = ({ manager, text }: WalRecord): boolean =>
-  manager.startsWith('Heap') && ROW_CHANGE.test(text) && !STATISTICS.test(text);
-
-const isHousekeeping = ({ manager, text }: WalRecord): boolean =>
-  manager === 'LogicalMessage' ? text.includes('prefix "pgcm"') : STATISTICS.test(text);
-
 /** Transaction IDs wrap around. */
 const precedes = (a: number, b: number): boolean => ((a - b) | 0) < 0;
 
@@ -63,8 +44,7 @@ class Changes {
   #records = 0;
 
   see(record: WalRecord, isBeforeFork: boolean): void {
-    const next = /^RUNNING_XACTS nextXid (\d+)/.exec(record.text)?.[1];
-    const xid = next === undefined ? record.xid : Number(next) - 1;
+    const xid = newestXidIn(record);
     if (xid === 0) return;
     if (this.#horizon === undefined || (isBeforeFork && this.#records < FIRST_RECORDS)) {
       if (this.#horizon === undefined || precedes(this.#horizon, xid)) this.#horizon = xid;
@@ -75,7 +55,7 @@ class Changes {
   }
 
   /** Also forgets the transaction. In doubt, the answer is true. */
-  madeBy({ xid, subtransactions }: Commit): boolean {
+  madeBy({ xid, subtransactions }: WalCommit): boolean {
     const isSeen = [xid, ...subtransactions].filter((one) => this.#changed.delete(one)).length > 0;
     const isKnown = this.#housekeeping.delete(xid) || precedes(this.#horizon ?? xid, xid);
     return isSeen || !isKnown;

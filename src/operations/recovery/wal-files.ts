@@ -1,14 +1,13 @@
 import { symlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
-import { formatPosition, parsePosition } from '../../domain/replication/wal-position.js';
+import { formatPosition } from '../../domain/replication/wal-position.js';
 import { readControlFile, type DataControlFile } from '../../adapters/postgres/data/control-file.js';
 import { exists } from '../../adapters/postgres/disk/layout.js';
 import { LocalWal } from '../../adapters/postgres/wal/local-wal.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { programOf } from '../../adapters/postgres/process/programs.js';
 import { readUsedHistory, walFileName } from '../../adapters/postgres/wal/timeline-history.js';
-import { exec, WHILE_ADVANCING } from '../../util/exec.js';
 import { removeTree } from '../../util/files/folders.js';
 import { makeScratchFolder } from '../../util/files/new-folders.js';
 import {
@@ -21,17 +20,7 @@ import {
 import { hasPage } from '../../adapters/postgres/wal/wal-pages.js';
 import { readWal, type WalEnding, type WalReading } from '../../adapters/postgres/wal/wal-reader.js';
 import { PAGE, RECORD_HEADER } from '../../adapters/postgres/wal/wal-format.js';
-
-export interface WalRecord {
-  readonly manager: string;
-  /** 0 if the record belongs to no transaction. */
-  readonly xid: number;
-  readonly position: bigint;
-  /** As pg_waldump prints it. */
-  readonly text: string;
-}
-
-const LINE = /^rmgr: (\w+) .*? tx: +(\d+), lsn: ([\dA-F/]+), prev [\dA-F/]+, desc: (.*)/;
+import { dumpWal, type WalRecord } from '../../adapters/postgres/output/waldump.js';
 
 /** Reads this member's WAL along its timelines. A segment is named by its first position. */
 export class WalFiles {
@@ -111,16 +100,9 @@ export class WalFiles {
       }
       const range = ['--start', formatPosition(first), '--end', formatPosition(last + this.size)];
       const program = await programOf(this.#options, 'pg_waldump');
-      const onLine = (line: string): void => {
-        const [, found, xid, at = '', text = ''] = LINE.exec(line) ?? [];
-        if (found !== undefined)
-          onRecord({ manager: found, xid: Number(xid), position: parsePosition(at) ?? 0n, text });
-      };
-      const args = ['LC_ALL=C', 'TZ=UTC', program, '--path', folder, ...range];
-      const { status, stderr } = await exec('env', args, { signal, timeout: WHILE_ADVANCING, onLine });
-      // For pg_waldump, the end of the WAL is an error too.
-      if (status !== 0 && !/error in WAL record|could not find a valid record/.test(stderr))
-        throw new PgcmError('unavailable', `pg_waldump on ${this.#options.member}: ${stderr.trim()}`);
+      const error = await dumpWal(program, ['--path', folder, ...range], onRecord, signal);
+      if (error !== undefined)
+        throw new PgcmError('unavailable', `pg_waldump on ${this.#options.member}: ${error}`);
     } finally {
       await removeTree(folder);
     }

@@ -3,10 +3,16 @@ import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 import { makeFolder } from '../../adapters/postgres/files.js';
 import { walFileName } from '../../adapters/postgres/wal/timeline-history.js';
 import { PgcmError } from '../../domain/errors.js';
-import { formatPosition, parsePosition } from '../../domain/replication/wal-position.js';
-import { exec, WHILE_ADVANCING } from '../../util/exec.js';
+import { formatPosition } from '../../domain/replication/wal-position.js';
 import { removeFile, removeTree } from '../../util/files/folders.js';
 import type { SeparateServer } from './separate-server.js';
+import {
+  commitIn,
+  dumpWal,
+  isDestruction,
+  isPrepare,
+  type WalRecord,
+} from '../../adapters/postgres/output/waldump.js';
 
 /** A record that decides where a replay can stop. `destroy` is the end of a database or a tablespace. */
 export interface ArchivedRecord {
@@ -53,38 +59,20 @@ export async function* recordsBackwards(
   }
 }
 
-const COMMIT = /^rmgr: Transaction .*? desc: COMMIT(?:_PREPARED \d+:)? (\S+) ([\d:]+)\.(\d{6}) /;
-const PREPARE = /^rmgr: Transaction .* desc: PREPARE/;
-/** DROP DATABASE begins by marking its row in a shared catalog as invalid. */
-const DESTROY = /^rmgr: (Database|Tablespace) .* desc: DROP |^rmgr: Heap .* desc: INPLACE .* rel 1664\/0\//;
-
-function meaningOf(line: string): Omit<ArchivedRecord, 'position'> | undefined {
-  const [commit, day, clock, micros] = COMMIT.exec(line) ?? [];
-  if (commit !== undefined)
-    return { kind: 'commit', time: Date.parse(`${day}T${clock}Z`) * 1_000 + Number(micros) };
-  if (PREPARE.test(line)) return { kind: 'prepare' };
-  return DESTROY.test(line) ? { kind: 'destroy' } : undefined;
-}
-
 async function dump(
   server: SeparateServer,
   args: readonly string[],
   signal: AbortSignal,
 ): Promise<readonly ArchivedRecord[]> {
   const records: ArchivedRecord[] = [];
-  const onLine = (line: string): void => {
-    const meaning = meaningOf(line);
-    if (meaning !== undefined)
-      records.push({ ...meaning, position: parsePosition(/ lsn: (\S+),/.exec(line)?.[1] ?? '') ?? 0n });
+  const onRecord = (record: WalRecord): void => {
+    const { position } = record;
+    const commit = commitIn(record);
+    if (commit !== undefined) records.push({ kind: 'commit', time: commit.time, position });
+    else if (isPrepare(record)) records.push({ kind: 'prepare', position });
+    else if (isDestruction(record)) records.push({ kind: 'destroy', position });
   };
-  const words = ['LC_ALL=C', 'TZ=UTC', await server.program('pg_waldump'), ...args];
-  const { status, stderr } = await exec('env', words, {
-    signal,
-    timeout: WHILE_ADVANCING,
-    onLine,
-    what: 'pg_waldump',
-  });
-  // No replay gets beyond a damaged record either. And one record can fill a whole segment.
-  if (status === 0 || /error in WAL record|could not find a valid record/.test(stderr)) return records;
-  throw new PgcmError('unavailable', `pg_waldump could not look for the time in the WAL: ${stderr.trim()}`);
+  const error = await dumpWal(await server.program('pg_waldump'), args, onRecord, signal);
+  if (error === undefined) return records;
+  throw new PgcmError('unavailable', `pg_waldump could not look for the time in the WAL: ${error}`);
 }

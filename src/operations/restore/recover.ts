@@ -2,7 +2,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
 import { describeTarget, type Target } from '../../domain/backup/restore-target.js';
-import { formatPosition, parsePosition } from '../../domain/replication/wal-position.js';
+import { formatPosition } from '../../domain/replication/wal-position.js';
 import { readControlFile } from '../../adapters/postgres/data/control-file.js';
 import { namesIn, OF_WAL, WAL, type OuterFolders } from '../../adapters/postgres/disk/layout.js';
 import { moveWalOut } from '../../adapters/postgres/disk/places.js';
@@ -36,6 +36,11 @@ import { hasEndedEarly } from './last-segment.js';
 import { timelineOfSegment } from '../../domain/replication/ancestry.js';
 import type { Amount, OnProgress } from '../../util/tasks/progress.js';
 import { showingReplay } from '../backup/replay-progress.js';
+import {
+  hasLogged,
+  lastReplayedCommitTime,
+  lastReplayedRecord,
+} from '../../adapters/postgres/output/replay-log.js';
 
 export interface RestoreRecovery {
   readonly options: ServerOptions;
@@ -73,7 +78,7 @@ export async function recover(recovery: RestoreRecovery, signal: AbortSignal): P
       const recovered = await recoverFrom({ ...recovery, options: forLongWork(options) }, backup, signal);
       if (recovered !== undefined) return recovered;
     }
-    const [, at] = /last completed transaction was at log time (.*)/.exec(await recovery.server.log()) ?? [];
+    const at = lastReplayedCommitTime(await recovery.server.log());
     const hint =
       route.target.kind === 'time'
         ? `That line of history has no later commit${at === undefined ? '' : ` than the one at ${at}`}, for example because nobody wrote. To get all of it, use: --to latest`
@@ -152,10 +157,10 @@ async function recoverFrom(
   };
   await endFetching(data, signal);
   const log = await server.log();
-  const lastRecord = parsePosition(/redo done at (\S+)/.exec(log)?.[1] ?? '') ?? backup.end;
+  const lastRecord = lastReplayedRecord(log) ?? backup.end;
   if (!isReady) {
-    if (as === 'standby' && log.includes('shutdown at recovery target')) return recovered;
-    if (!log.includes('recovery ended before configured recovery target'))
+    if (as === 'standby' && hasLogged(log, 'stopped-at-target')) return recovered;
+    if (!hasLogged(log, 'target-missed'))
       throw new PgcmError(
         'unavailable',
         `the replay of the backup ${backup.label} has failed on ${options.member}: ${await server.failure()}`,

@@ -6,15 +6,13 @@ import { type SeparateServer, killRestored } from './separate-server.js';
 import { Stalled } from '../../util/time/advancing.js';
 import { abortError, sleep } from '../../util/time/deadline.js';
 import type { Milliseconds } from '../../domain/time.js';
-
-/** How PostgreSQL names the record at which it has failed. */
-const NEW_TABLESPACE = /FATAL: [^]*?WAL redo at \S+ for Tablespace\/CREATE: (\d+) "(.*)"$/m;
+import { failedTablespace, hasLogged, restoredSegments } from '../../adapters/postgres/output/replay-log.js';
 
 /** The new tablespace at which the server's last replay has failed, if any. */
 export async function refusedTablespace(
   server: SeparateServer,
 ): Promise<{ readonly part: string; readonly location: string } | undefined> {
-  const [, oid = '', path] = NEW_TABLESPACE.exec(await server.log()) ?? [];
+  const { oid, path } = failedTablespace(await server.log()) ?? {};
   return path === undefined ? undefined : { part: `pg_tblspc/${oid}`, location: await resolved(path) };
 }
 
@@ -74,8 +72,8 @@ export async function runToEnd(
       stall = error;
     }
     const log = await server.log();
-    if (stall === undefined && !/FATAL: +could not restore file/.test(log)) return false;
-    const reached = log.match(/(?<=restored log file ")[\dA-F]{24}/g)?.at(-1) ?? '';
+    if (stall === undefined && !hasLogged(log, 'fetch-failed')) return false;
+    const reached = restoredSegments(log).at(-1) ?? '';
     if (reached > best) [best, inVain] = [reached, 0];
     const delay = DELAYS[inVain];
     if (delay === undefined && stall !== undefined) throw stall;

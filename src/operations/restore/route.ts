@@ -7,6 +7,7 @@ import { timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
 import type { Contents, Inventory, Stored } from '../../adapters/pgbackrest/contents.js';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 import { includesEnd, lineageOf } from '../../domain/replication/ancestry.js';
+import { endedByPromotion } from '../../adapters/postgres/output/data-state.js';
 
 /** The way from a backup to the target of a restore. */
 export interface RestoreRoute {
@@ -156,7 +157,7 @@ async function chooseTimeline(
     const { timeline } = at;
     if (backups.some((one) => one.timeline === timeline && new Date(one.endedAt) <= target.time)) break;
     const before = (await newest(at.timeline)) ?? first;
-    const isFailover = at.history.trimEnd().endsWith('no recovery target specified');
+    const isFailover = endedByPromotion(at.history).includes(before.timeline);
     if (!isFailover || parentIn(at.history) !== before.timeline) line = before;
     at = before;
   }

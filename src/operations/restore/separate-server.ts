@@ -34,6 +34,7 @@ import { until } from '../../util/time/until.js';
 import { whileAdvancing, type Gauge } from '../../util/time/advancing.js';
 import { childrenOf, effortOf, familyOf, procFile } from '../../util/effort.js';
 import { resetPriority } from '../../util/service-children.js';
+import { firstFailure, hasLogged } from '../../adapters/postgres/output/replay-log.js';
 
 const POLL_INTERVAL: Milliseconds = 50;
 const QUERY_LIMIT: Milliseconds = 60_000;
@@ -167,21 +168,13 @@ export class SeparateServer {
     return text(createReadStream(this.logFile, { start: Math.max(0, size - LOG_BYTES) }));
   }
 
-  /** PostgreSQL logs its version after it has preloaded the libraries, and before it begins the replay. */
   async hasLoadedLibraries(): Promise<boolean> {
-    return /LOG: +starting PostgreSQL/.test(await text(createReadStream(this.logFile, { end: LOG_BYTES })));
+    return hasLogged(await text(createReadStream(this.logFile, { end: LOG_BYTES })), 'libraries-loaded');
   }
 
   /** Why the server has ended, in its own words. */
   async failure(): Promise<string> {
-    const log = await this.log();
-    const first =
-      /^(?:ERROR: |.*LOG: +(?:could not open|unrecognized|invalid (?:value|auth)|syntax)|.*(?:FATAL|PANIC): ).*/m.exec(
-        log,
-      );
-    return (first?.[0] ?? log.trim().split('\n').at(-1) ?? '')
-      .replace(/^.*?(LOG|FATAL): +/, '')
-      .slice(0, 400);
+    return firstFailure(await this.log());
   }
 
   async timeline(signal: AbortSignal): Promise<number> {

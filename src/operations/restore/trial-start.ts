@@ -14,6 +14,7 @@ import {
 } from '../../adapters/postgres/process/start-settings.js';
 import { removeFile } from '../../util/files/folders.js';
 import { killRestored, type SeparateServer } from './separate-server.js';
+import { shutDownAs } from '../../adapters/postgres/output/data-state.js';
 
 /** What the running member holds, or what would reach beyond the sandbox. PostgreSQL still checks the configured values. */
 const BESIDE_MEMBER: Settings = {
@@ -52,7 +53,7 @@ export async function trialStart(
   await removeUnfitHistories(data, control);
   await copyFile(controlFile, controlCopy);
   // With a copy of the control file, the data stays that of a stopped primary. A replay after a crash needs the real one.
-  const redirects = new Map(control.state === 'shut down' ? [[controlFile, controlCopy]] : []);
+  const redirects = new Map(shutDownAs(control) === 'primary' ? [[controlFile, controlCopy]] : []);
   try {
     await launchAsStandby(options, server, control, { redirects }, signal);
     if (!(await server.untilReady(signal))) throw refusal(await server.failure());

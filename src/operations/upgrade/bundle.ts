@@ -13,6 +13,7 @@ import { until } from '../../util/time/until.js';
 import { versionFolderOf } from './folders.js';
 import { stagePlace, tablespacesOf } from './tablespaces.js';
 import type { Tools } from './tools.js';
+import { shutDownAs } from '../../adapters/postgres/output/data-state.js';
 
 /**
  * A standby has the same tables as the primary, so it can make pg_upgrade's hard links by itself. The bundle says which
@@ -146,7 +147,7 @@ export async function requireFinalCheckpoint(
   );
   const checkpoint = formatPosition(control.checkpoint);
   if (
-    control.state === 'shut down in recovery' &&
+    shutDownAs(control) === 'standby' &&
     control.systemIdentifier === stopped.system &&
     checkpoint === stopped.checkpoint
   )

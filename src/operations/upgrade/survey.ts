@@ -19,6 +19,7 @@ import { tablespacesOf } from './tablespaces.js';
 import type { Tools } from './tools.js';
 import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 import { requireNoSuccessor } from '../backup/successor.js';
+import { rejectedIn } from '../../adapters/postgres/output/upgrade-errors.js';
 
 /** Finds the obstacles to an upgrade on one member. Each says what to do. */
 
@@ -211,13 +212,7 @@ async function startObstacles(tools: Tools, version: number): Promise<readonly s
     ['--single', '-D', rehearsal, ...small.flatMap((one) => ['-c', one]), 'template1'],
     [...libraries].map((name) => `LOAD ${quoteText(name)}\n`).join(''),
   );
-  const all = (pattern: RegExp): readonly string[] => [
-    ...new Set([...stderr.matchAll(pattern)].map(([, name = '']) => name)),
-  ];
-  const [unknown, missing] = [
-    all(/unrecognized configuration parameter "(.*?)"/g),
-    all(/could not (?:access file|load library) "(.*?)"/g),
-  ];
+  const { unknown, missing, messages } = rejectedIn(stderr);
   const lines = [
     ...(unknown.length === 0
       ? []
@@ -231,7 +226,7 @@ async function startObstacles(tools: Tools, version: number): Promise<readonly s
   if (lines.length > 0 || status === 0) return lines;
   const said = [...outer].reduce(
     (text, [name, { from }]) => text.replaceAll(join(rehearsal, name), () => from),
-    all(/(?:LOG|FATAL): +(.*)/g).join('; '),
+    messages.join('; '),
   );
   return [
     `PostgreSQL ${version} rejects the configuration: ${said.replaceAll(rehearsal, tools.folders.data)}`,

@@ -1,7 +1,6 @@
-import { readdir, readFile, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
-import { textOfLog } from '../../domain/checks/server-text.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { textOf, withConnection, type Row } from '../../adapters/postgres/client/connection.js';
@@ -22,6 +21,7 @@ import { settingLines } from '../../adapters/postgres/settings/spec-files.js';
 import { exec, type ExecResult } from '../../util/exec.js';
 import { removeTree } from '../../util/files/folders.js';
 import { versionIn, type Folders } from './folders.js';
+import { whyUpgradeFailed } from '../../adapters/postgres/output/upgrade-errors.js';
 
 /**
  * The programs are idle while a server works for them, so they may stand still for long. The planner's limit for the
@@ -178,7 +178,7 @@ export class Tools {
     ];
     const result = await this.exec(await this.program(to, 'pg_upgrade'), args);
     if (result.status !== 0)
-      throw new PgcmError('refused', `pg_upgrade says: ${await whyFailed(result, next)}`);
+      throw new PgcmError('refused', `pg_upgrade says: ${await whyUpgradeFailed(result, next)}`);
   }
 
   /** Ends all programs that this class has started, even for an earlier pgcm process, and the servers in these folders. */
@@ -187,28 +187,4 @@ export class Tools {
     await killMarked(this.folders.work, KILL_LIMIT, never);
     for (const folder of folders) await killProcesses(folder, KILL_LIMIT, never);
   }
-}
-
-/** pg_upgrade refers to its own files for the details, and pgcm deletes these. */
-async function whyFailed({ stdout, stderr }: ExecResult, data: string): Promise<string> {
-  const top = join(data, 'pg_upgrade_output.d');
-  const names = await readdir(top, { recursive: true }).catch(() => []);
-  const read = (pattern: RegExp): Promise<readonly string[]> =>
-    Promise.all(names.filter((name) => pattern.test(name)).map((name) => readFile(join(top, name), 'utf8')));
-  const tidy = (text: string): string => text.replace(/\s+/g, ' ').trim();
-  const logs = (await read(/(dump_\d+|utility|server)\.log$/)).join('\n');
-  const failed = /^pg_restore: from TOC entry \d+; \d+ \d+ (.*)$/m.exec(logs)?.[1];
-  const error = /^pg_restore: error: .*?ERROR: +(.*)$/m.exec(logs)?.[1];
-  if (failed !== undefined && error !== undefined)
-    return `the new version rejects ${failed.replace(/ \S*$/, '')}: ${textOfLog(error)}. Change or drop that object, or install the latest minor release of the new version`;
-  const said = tidy(`${stdout.split(/ ok\n|\bfatal\n/).at(-1) ?? ''} ${stderr}`).replace(
-    /If you want to start the old.*?has been started\.|A list of .*|Consult the last few lines.*|Failure, exiting/g,
-    '',
-  );
-  const objects = tidy((await read(/\.txt$/)).join(' '));
-  // The sentences between the first and the last one explain the reason at length.
-  const sentences = said.trim().split(/(?<=\.) (?=[A-Z])/);
-  const gist = [sentences[0], ...sentences.slice(1).slice(-1)].join(' ');
-  const logged = /(?:FATAL|error): (?!.*postmaster\.pid).*/.exec(logs)?.[0] ?? '';
-  return tidy(objects === '' ? `${said.slice(0, 400)} ${logged}` : `${gist} ${objects.slice(0, 400)}`);
 }

@@ -44,9 +44,6 @@ export const durationFlag = (name: string): FlagFormat<Milliseconds> => ({
   write: (span) => (span === 0 ? [] : [`${name}:${span}`]),
 });
 
-/** Release 0.3.0 reads only 20 flags. A longer list of settings is stored as a consent for any. */
-const MAX_SETTINGS = 12;
-
 /** `restart`, and `for:SETTING` for each setting. `for:` alone stands for any setting. */
 export const restartFlags: FlagFormat<RestartConsent> = {
   take(flags) {
@@ -56,7 +53,7 @@ export const restartFlags: FlagFormat<RestartConsent> = {
   },
   write(consent) {
     if (consent === 'none') return [];
-    if (consent === 'any' || consent.length > MAX_SETTINGS) return ['restart', 'for:'];
+    if (consent === 'any') return ['restart', 'for:'];
     return ['restart', ...consent.map((setting) => `for:${setting}`)];
   },
 };

@@ -1,5 +1,5 @@
-import type { CommonState, Operation } from '../../../../domain/operations/operation.js';
-import { AFTER_MOVE, MOVED_BACK, OBSTACLE, phases } from '../../../../domain/operations/progress.js';
+import { THEN, type CommonState, type Operation } from '../../../../domain/operations/operation.js';
+import { phases } from '../../../../domain/operations/progress.js';
 import type { KindProgress, MoveProgress } from '../../../../domain/operations/progress.js';
 import { importActions } from '../../../../domain/operations/requests.js';
 import type { CommonRequest, KindRequests, OperationKind } from '../../../../domain/operations/requests.js';
@@ -18,7 +18,7 @@ import {
 /** Converts between the typed operations and their stored record, which has one shape for all kinds. */
 
 type CommonFlags = Pick<CommonRequest, 'isDryRun' | 'isForced'>;
-type CommonFields = Omit<CommonRequest, keyof CommonFlags> & CommonState;
+type CommonFields = Omit<CommonRequest, keyof CommonFlags> & Required<CommonState>;
 
 /** The fields of the record that only some kinds use. */
 interface KindFields extends Omit<MoveProgress, 'isTried'> {
@@ -85,10 +85,6 @@ const specChange = {
   switchoverOptions: switchoverFlags,
 } as const;
 
-/**
- * The flags are written in this order, which matters to release 0.3.0. It takes the first flag of an import for its
- * action. It also drops all flags after the twentieth, so the options of a switchover come last.
- */
 const formats: { readonly [K in OperationKind]: Format<CommonFlags & KindRequests[K] & KindProgress[K]> } = {
   'backup-setup': { todo: 'field', to: 'field', failure: 'field', ...specChange },
   configure: { trying: 'field', settings: 'field', ...specChange },
@@ -161,7 +157,7 @@ export function decodeOperation(stored: StoredOperation): Operation {
   const { kind, phase } = stored;
   if (!isKind(kind)) return unknown(stored, `"${kind}"`);
   if (!['', ...phases[kind]].includes(phase)) return unknown(stored, `the phase "${phase}" of "${kind}"`);
-  const fields: Readonly<Record<string, unknown>> = { ...stored, ...statedInWords(stored) };
+  const fields: Readonly<Record<string, unknown>> = { ...stored };
   const unread = new Set(stored.flags);
   const values: Record<string, unknown> = {};
   for (const [name, format] of valuesOf(kind)) {
@@ -188,10 +184,27 @@ export function encodeOperation(operation: Operation): StoredOperation {
   return { ...commonFields(operation), ...EMPTY_FIELDS, ...fields, kind, phase, flags };
 }
 
-function commonFields(from: CommonFields): CommonFields {
-  const { id, summary, by, requestedAt, at, members, orders, steps, waitsFor, stuck, isCancelled, outcome } =
-    from;
-  return { id, summary, by, requestedAt, at, members, orders, steps, waitsFor, stuck, isCancelled, outcome };
+function commonFields(from: Operation | StoredOperation): CommonFields {
+  const { id, summary, by, requestedAt, at, members, orders, steps, stuck, isCancelled, outcome } = from;
+  // An import, or 0.6.0, changes only the text.
+  const waiting = {
+    waitsFor: from.waitsFor,
+    wait: from.wait?.text === from.waitsFor ? from.wait : undefined,
+  };
+  return {
+    id,
+    summary,
+    by,
+    requestedAt,
+    at,
+    members,
+    orders,
+    steps,
+    stuck,
+    isCancelled,
+    outcome,
+    ...waiting,
+  };
 }
 
 function unknown(stored: StoredOperation, unknownPart: string): Operation {
@@ -206,14 +219,6 @@ function unknown(stored: StoredOperation, unknownPart: string): Operation {
   };
 }
 
-/** The planner of an earlier release leaves out these two fields, and marks its texts instead. */
-function statedInWords(stored: StoredOperation): Pick<KindFields, 'ending' | 'obstacles'> {
-  const { ending, failure, obstacles = 0, steps } = stored;
-  const marked = steps.filter((line) => line.startsWith(OBSTACLE)).length;
-  return { ending: ending ?? endingIn(failure), obstacles: marked > obstacles ? marked : stored.obstacles };
-}
-
-function endingIn(failure: string): MoveProgress['ending'] {
-  if (failure === MOVED_BACK) return 'done';
-  return failure.startsWith(AFTER_MOVE) ? 'failed-after-move' : undefined;
-}
+/** Restores the line breaks between the steps of a dry run, which its stored message cannot have. */
+export const planWithLineBreaks = (message: string): string =>
+  message.replaceAll(THEN, THEN.replace(' ', '\n'));

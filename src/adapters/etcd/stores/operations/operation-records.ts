@@ -1,9 +1,15 @@
 import { z } from 'zod';
 import { MEMBER_NAME } from '../../../../domain/replication/entitlement.js';
 import { orderKinds } from '../../../../domain/operations/operation.js';
-import type { JournalEntry, Operation, SpecVersion } from '../../../../domain/operations/operation.js';
+import type {
+  JournalEntry,
+  Operation,
+  Outcome,
+  SpecVersion,
+} from '../../../../domain/operations/operation.js';
 import { SETTING_NAME } from '../../../../domain/operations/spec-rules.js';
 import { MAX_PRIORITY, type Spec } from '../../../../domain/operations/spec.js';
+import { uncoded, type Problem } from '../../../../domain/problems/problem.js';
 import { backupPolicy, restored } from './backup-records.js';
 import {
   choice,
@@ -23,6 +29,7 @@ import { finding } from '../switchover/history-store.js';
 import { upgraded, upgradePlan } from './upgrade-records.js';
 import { decodeOperation, encodeOperation } from './operation-format.js';
 import { results, switchoverEndings } from '../../../../domain/operations/progress.js';
+import { joinProblem, problemCodes, problemData, splitProblem, withProblems } from '../problem-fields.js';
 
 /** Every member reads the spec at each change in etcd, so it must stay small. */
 export const MAX_SPEC_BYTES = 100_000;
@@ -106,9 +113,15 @@ export const clusterSpec = new StoredRecord<Spec>(
   ),
 );
 
-const outcome = object({
+const storedOutcome = object({
   result: openChoice(results, 'How the operation has ended.'),
   message: text(4_000, 'The result in words.'),
+  codes: problemCodes,
+});
+
+const outcome = z.codec(withProblems(storedOutcome, 'message'), z.custom<Outcome>(), {
+  decode: ({ result, message: problem }) => ({ result, message: problem.text, problem }),
+  encode: ({ result, message, problem }) => ({ result, message: problem ?? uncoded(message) }),
 });
 
 const storedOperation = object({
@@ -159,6 +172,17 @@ const storedOperation = object({
     .meta({ description: 'The lines that `pgcm import check --sql` prints. Otherwise omitted.' }),
   steps: list(text(1_000, ''), 1_000, 'One line for each step so far. Minor steps have an empty line.'),
   waits_for: text(500, 'What the operation waits for.'),
+  wait: z
+    .codec(
+      problemData.extend({ text: text(500, 'The code counts only while this equals `waits_for`.') }),
+      z.custom<Problem>(),
+      {
+        decode: (data) => joinProblem(data.text, data),
+        encode: splitProblem,
+      },
+    )
+    .optional()
+    .meta({ description: '`waits_for` with its code. Omitted if it has none.' }),
   stuck: object({
     step: count('The number of steps at that time. After another step, the operation is no longer stuck.'),
     members: names('The members that it waits for.'),
@@ -191,23 +215,7 @@ const storedEntry = sparse(
   'primaries',
 );
 
-/** Releases up to 0.3.0 name the two primaries only in these sentences. */
-const RELEASED_TEXTS = new Map([
-  ['failover', /^(?<to>\S+) has replaced (?<from>\S*):/],
-  ['needless-failover', /^PostgreSQL on (?<from>\S+) kept running while (?<to>\S+) /],
-]);
-
-function withPrimaries(entry: JournalEntry): JournalEntry {
-  if (entry.primaries !== undefined) return entry;
-  const { from, to } = RELEASED_TEXTS.get(entry.kind)?.exec(entry.text)?.groups ?? {};
-  return from === undefined || to === undefined ? entry : { ...entry, primaries: { from, to } };
-}
-
-export const journalEntry = new StoredRecord<JournalEntry>(
-  'entry of the history',
-  20_000,
-  z.codec(storedEntry, z.custom<JournalEntry>(), { decode: withPrimaries, encode: (entry) => entry }),
-);
+export const journalEntry = new StoredRecord<JournalEntry>('entry of the history', 20_000, storedEntry);
 
 export const specVersion = new StoredRecord<SpecVersion>(
   'version of the spec',

@@ -1,0 +1,51 @@
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { PgBackRestError } from '../../src/adapters/pgbackrest/errors.js';
+import { reasonIn, UNDECRYPTABLE } from '../../src/adapters/pgbackrest/reasons.js';
+import type { Finding } from '../../src/domain/checks/finding.js';
+import { ended, until } from '../../src/domain/problems/operations/outcomes.js';
+import { uncoded, type Problem } from '../../src/domain/problems/problem.js';
+import { SimulatedCluster } from '../fakes/operated-cluster.js';
+
+const why = uncoded('WHY');
+const stored = { revision: 1, pending: [], absent: [], occupied: [] };
+const errors = [{ ...why, hosts: ['a', 'b'] }, { ...uncoded('OTHER'), hosts: ['c'] }]; // oxfmt-ignore
+const alone = { hasSuccessor: false, isStrict: false, hasReplica: false };
+
+// oxfmt-ignore
+const rows: readonly (readonly [Problem, RegExp])[] = [
+  [ended('orders-failed', [], { errors }), /^a, b: WHY\. c: OTHER$/],
+  [ended('change-stored', [], stored), /^revision 1 is in effect$/],
+  [ended('change-stored', [], { ...stored, pending: ['port'], absent: ['c'] }), /is stored\. c gets it when .*\. A restart is needed for port\. Run: pgcm restart --pending$/],
+  [ended('stored-without-restart', [], { revision: 1, why, cause: '' }), /^revision 1 is stored, but no member was restarted: WHY$/],
+  [ended('waited-in-vain', [], { until: until('until-answer', 'c'), awaited: '' }), /in vain until there is an answer from c\./],
+  [ended('move-would-be-refused', [], { why }), /WHY.*pgcm failover --force$/],
+  [ended('last-strict-standby', 'b'), /^all commits would wait for b.*--force$/],
+  [ended('operation-unknown', [], { hasBegun: true, part: why }), /^a newer pgcm .* does not know WHY\. Upgrade all members$/],
+  [ended('standby-stop-effect', 'b', alone), /no failover is possible\. Read-only clients get errors/],
+  [ended('standby-stop-effect', 'b', { ...alone, isStrict: true, hasReplica: true }), /^Commits wait .* confirm them$/],
+  [until('until-primary', []), /^the cluster has a primary$/],
+];
+
+for (const [problem, expected] of rows)
+  it(`${problem.code}: ${expected.source}`, () => assert.match(problem.text, expected));
+
+it('an operation advises the --force of a switchover only if that would help', () => {
+  const messageFor = (...weights: Finding['weight'][]): string => {
+    const findings = weights.map((weight) => ({ ...why, weight, kind: 'unfit', subject: 'b' }));
+    const failures = Array.from({ length: 3 }, () => ({ ending: 'refused', failure: 'REFUSED', findings }));
+    return Object.assign(new SimulatedCluster(), { failures }).run({ kind: 'switchover' }).message;
+  };
+  assert.match(messageFor('overridable', 'notice'), /still a: b: WHY; .*run: pgcm failover --force$/);
+  assert.match(messageFor('overridable', 'forbids'), /still a: REFUSED$/);
+});
+
+it('an error of pgBackRest has a form that is the same on all members', () => {
+  const error = new PgBackRestError('a', 'read', '404');
+  assert.deepEqual(
+    [error.withoutMember.message, error.isUndecryptable],
+    ['pgBackRest could not read: 404', false],
+  );
+  for (const output of ['cipher header invalid', UNDECRYPTABLE])
+    assert.ok(new PgBackRestError('a', 'read', reasonIn(output)).isUndecryptable);
+});

@@ -294,7 +294,8 @@ describe('jobs in a cluster', () => {
     }).run(end.signal);
     try {
       assert.equal((await later('upgrade'))?.outcome?.result, 'refused');
-      assert.match((await later('restart'))?.waitsFor ?? '', /a reboots/);
+      const { code, values } = (await later('restart'))?.wait ?? {};
+      assert.deepEqual([code, values], ['until-job-ends', { id: 'turn-a' }]);
       await store.request(operationOf('reload'), signal);
       assert.equal((await later('reload'))?.phase, 'begin');
       await store.cancel('reload', signal);

@@ -14,6 +14,8 @@ import { plan } from '../../src/operations/plan.js';
 import type { Next, World } from '../../src/operations/planning.js';
 import type { StoredOperation } from '../../src/adapters/etcd/stores/operations/operation-format.js';
 import { operationOf } from '../support/operations.js';
+import { ended } from '../../src/domain/problems/operations/outcomes.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
 
 const members = ['a', 'b', 'c'];
 const record: Entitlement = {
@@ -93,16 +95,13 @@ describe('the planner of a major upgrade', () => {
     assert.match(lines.join('\n'), /^Obstacle: b: pgcm supervise is down.*\nObstacle: c: it does not stream/);
   });
 
-  it('is refused for the obstacles that this or an earlier release has found', () => {
+  it('is refused for the obstacles that its checks have found', () => {
     const begun = plan(world('begin', 'look', { reports: reports({ c: { streams: false } }) }));
     assert.ok(begun.kind === 'step');
     const { obstacles } = requireKind(begun.operation, 'upgrade');
     const decided = (progress: Partial<StoredOperation>) => plan(world('decide', 'look', {}, progress));
     assert.match(said(decided({ obstacles })), /there is one obstacle/);
-    assert.match(
-      said(decided({ obstacles: 0, steps: ['Obstacle: a', 'Obstacle: b'] })),
-      /there are 2 obstacles/,
-    );
+    assert.match(said(decided({ obstacles: 2 })), /there are 2 obstacles/);
     assert.equal(phaseOf(decided({ obstacles: 0 })), 'stage');
   });
 
@@ -125,7 +124,9 @@ describe('the planner of a major upgrade', () => {
 
   const failed = { answer: { order: '1', problem: 'no space' } } as Partial<MemberReport>;
   const reasons: Record<string, [Partial<World>, Partial<StoredOperation>?]> = {
-    'b: no space': [{ reports: reports({ b: failed }) }],
+    [ended('orders-failed', 'b', { errors: [{ ...uncoded('no space'), hosts: ['b'] }] }).text]: [
+      { reports: reports({ b: failed }) },
+    ],
     'supervise on c is gone': [{ reports: reports({ c: undefined }) }],
     'about to exceed its limit': [{ pause: { kind: 'paused', elapsed: 23_000 } }],
     'was interrupted': [{ pause: { kind: 'none' } }],
@@ -205,24 +206,9 @@ describe('the planner of a major upgrade', () => {
   it('does not go back to a reserve that cannot be copied', () => {
     const limited = reports({ c: { limits: [{ prevents: ['copy-source'], text: 'closed' }] } });
     const change = { spec: { ...EMPTY_SPEC, upgraded }, reports: limited };
-    assert.match(said(plan(world('begin', 'look', change, { flags: ['back'] }))), /c: closed/);
-  });
-
-  it('names a member whose release would leave the tablespaces behind', () => {
-    const found = (tablespaces?: number) =>
-      ({
-        answer: { order: '1', problem: '', upgrade: { canRehearse: true, tablespaces } },
-      }) as Partial<MemberReport>;
-    const trial = { kind: 'ended', problems: [], notices: [], elapsed: 0 } as const;
-    const lines = (count: number) =>
-      plan(
-        world('survey', 'survey', {
-          trial,
-          reports: reports({ a: found(count), b: found(count), c: found() }),
-        }),
-      ).lines;
-    assert.deepEqual(lines(0), []);
-    assert.match(String(lines(1)), /^Obstacle: c: pgcm is too old/);
+    const next = plan(world('begin', 'look', change, { flags: ['back'] }));
+    assert.ok(next.kind === 'end' && ended.is(next.problem, 'layout-in-way'));
+    assert.deepEqual([next.problem.hosts, next.problem.values.limits?.[0]?.text], [['c'], 'closed']);
   });
 
   describe('if the new version does not start', () => {

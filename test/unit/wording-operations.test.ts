@@ -24,6 +24,10 @@ const rows: readonly (readonly [Problem, RegExp])[] = [
   [ended('operation-unknown', [], { hasBegun: true, part: why }), /^a newer pgcm .* does not know WHY\. Upgrade all members$/],
   [ended('standby-stop-effect', 'b', alone), /no failover is possible\. Read-only clients get errors/],
   [ended('standby-stop-effect', 'b', { ...alone, isStrict: true, hasReplica: true }), /^Commits wait .* confirm them$/],
+  [ended('next-primary-barred', 'a', { why }), /^a would have to become the primary after a start, but WHY$/],
+  [ended('needed-member-absent', 'b'), /on b is down.*--force$/],
+  [ended('primary-not-moved', 'a', { why }), /^the primary is still a: WHY$/],
+  [until('until-job-ends', [], { job: why, id: '' }), /has ended: WHY$/],
   [until('until-primary', []), /^the cluster has a primary$/],
 ];
 

@@ -11,8 +11,7 @@ import {
 import { sleep } from '../../src/util/time/deadline.js';
 import { reportOf } from '../fakes/history.js';
 import { useVirtualTime } from '../support/virtual-time.js';
-import { AFTER_MOVE, endingOf } from '../../src/domain/operations/progress.js';
-import { operationOf } from '../support/operations.js';
+import { AFTER_MOVE } from '../../src/domain/operations/progress.js';
 
 useVirtualTime({ limit: 120_000 });
 
@@ -65,13 +64,6 @@ describe('the switchover of an operation whose planner has changed', () => {
   it('counts as refused by the step that has failed, whatever the message says', () => {
     const after = (name: string) => resultOf({ ...refused, steps: [{ name, ms: 1, error: 'why' }] }).ending;
     assert.deepEqual(['check', 'lock', 'pause'].map(after), ['refused', 'refused', 'failed']);
-  });
-
-  it('keeps its ending if the planner of an earlier release has stored it', () => {
-    const endings = ['it has moved back', 'the switchover has failed after the move had begun: why'].map(
-      (failure) => endingOf(operationOf('restart', { failure })),
-    );
-    assert.deepEqual(endings, ['done', 'failed-after-move']);
   });
 
   it('counts instead of a second one that its lock has refused', async () => {

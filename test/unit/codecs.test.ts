@@ -86,6 +86,25 @@ const records = sources.flatMap(({ file, text }) =>
 type Fields = Record<string, unknown>;
 type Rule = (sample: Fields, draw: Draw) => unknown;
 
+/** A problem beside a text has that text, and its advice is a part of it. */
+const beside = (text: unknown, problem: unknown) => ({
+  ...(problem as Fields),
+  text,
+  wayOut: '',
+  publicText: undefined,
+});
+
+function withOutcome(one: Fields): Fields {
+  const outcome = one['outcome'] as Fields | undefined;
+  return {
+    ...one,
+    outcome: outcome && {
+      ...outcome,
+      problem: beside(outcome['message'], outcome['problem'] ?? { code: 'w1', hosts: [], values: {} }),
+    },
+  };
+}
+
 /** Rules between fields, which their types do not state. */
 const rules: Readonly<Record<string, Rule>> = {
   pauseRequest: (one) => (one['phase'] === 'release' ? one : { ...one, release: undefined }),
@@ -97,7 +116,11 @@ const rules: Readonly<Record<string, Rule>> = {
     ),
   }),
   // Only a later release writes an unknown operation.
-  operationRecord: (one) => (one['kind'] === 'unknown' ? undefined : one),
+  operationRecord: (one) =>
+    one['kind'] === 'unknown'
+      ? undefined
+      : { ...withOutcome(one), wait: one['wait'] && beside(one['waitsFor'], one['wait']) },
+  journalEntry: withOutcome,
   'pause.order': (one) => (one['expiry'] === 'never' ? { ...one, expiry: 3_600_000 } : one),
 };
 

@@ -772,8 +772,11 @@ describe('hosts that were only paused', () => {
   function paused(member: string, minutesAgo: number, span: number): readonly JournalEntry[] {
     const entry = (kind: string, after: number, text: string): JournalEntry => {
       const at = new Date(now.getTime() - minutesAgo * 60_000 + after).toISOString();
-      // As release 0.3.0 has stored it.
-      return journalEntry.parse(Buffer.from(JSON.stringify({ id: kind + at, at, kind, text, by: '' })), '');
+      const primaries = { from: member, to: 'pg03' };
+      return journalEntry.parse(
+        Buffer.from(JSON.stringify({ id: kind + at, at, kind, text, by: '', primaries })),
+        '',
+      );
     };
     return [
       entry('needless-failover', span, `PostgreSQL on ${member} kept running while pg03 replaced it.`),

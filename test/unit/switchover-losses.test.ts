@@ -122,9 +122,9 @@ describe('an operation whose move would lose data', () => {
       { kind: 'maintain', members: ['a'], flags: ['on', 'dry-run'] },
     ]) {
       const cluster = Object.assign(new SimulatedCluster(), { losses });
-      const { result, message } = cluster.run(request);
+      const { result, problem } = cluster.run(request);
       assert.deepEqual([result, cluster.actions, cluster.spec.members], ['refused', [], []]);
-      assert.match(message, /carts/);
+      assert.match(JSON.stringify(problem?.values), /carts/);
       assert.ok(cluster.turns < 10);
     }
   });

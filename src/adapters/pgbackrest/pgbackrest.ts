@@ -26,8 +26,11 @@ import { retry } from '../../util/time/retry.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import type { Amount } from '../../util/tasks/progress.js';
 import { changedFiles, fileLog, type Workload } from './file-counts.js';
+import { PgBackRestError } from './errors.js';
 
 const STANZA = '--stanza=pgcm';
+
+export const isOwnArchiveCommand = (command: string): boolean => command.includes(`${STANZA} archive-push`);
 export const BACKUP_FOLDER = 'backup/pgcm';
 
 /** These belong to root if a disk is mounted there. */
@@ -44,7 +47,7 @@ const BACKUP_STALL: Milliseconds = 24 * 3_600_000;
 /** The exit statuses for a repository that fails to answer: protocol, read, connect and service. */
 const OUTAGES: readonly number[] = [39, 42, 49, 101];
 
-class Outage extends PgcmError {}
+class Outage extends PgBackRestError {}
 
 /** pgBackRest retries by itself too, so a few attempts bridge minutes. */
 const MOST_IN_VAIN = 3;
@@ -408,14 +411,14 @@ export class PgBackRest {
       throw this.#error(what, 'it is not installed. Run there: apt install pgbackrest');
     // Newer versions write an error in the configuration to stdout.
     const found = /ERROR: [^]*/.exec(result.stderr) ?? /ERROR: \[\d+\].*/.exec(result.stdout);
-    const error = this.#error(what, found?.[0] ?? result.stderr);
-    throw OUTAGES.includes(result.status) ? new Outage(error.code, error.message) : error;
+    throw this.#error(
+      what,
+      found?.[0] ?? result.stderr,
+      OUTAGES.includes(result.status) ? Outage : PgBackRestError,
+    );
   }
 
-  #error(what: string, output: string): PgcmError {
-    return new PgcmError(
-      'unavailable',
-      `pgBackRest on ${this.#options.member} could not ${what}: ${reasonIn(output)}`,
-    );
+  #error(what: string, output: string, Kind = PgBackRestError): PgcmError {
+    return new Kind(this.#options.member, what, reasonIn(output));
   }
 }

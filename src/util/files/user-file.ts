@@ -25,6 +25,9 @@ const CHUNK = 64 * 1_024;
 /** A read from a disk that hangs keeps one of the few threads of Node.js. Its retries must not take the others. */
 const reads = new SharedQuestions();
 
+/** This user may not read the file. */
+export class DeniedFile extends PgcmError {}
+
 export interface ReadLimits {
   /** SMALL_FILE or LARGE_FILE. */
   readonly limit: number;
@@ -52,7 +55,8 @@ export async function readUserBytes(path: string, limits: ReadLimits): Promise<B
   } catch (error) {
     if (signal.aborted) throw error;
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') throw new MissingFile(path);
-    throw new PgcmError('usage', `${path}: cannot be read: ${plainReason(error)}`);
+    const Failure = (error as NodeJS.ErrnoException).code === 'EACCES' ? DeniedFile : PgcmError;
+    throw new Failure('usage', `${path}: cannot be read: ${plainReason(error)}`);
   }
   if (bytes !== undefined) return bytes;
   const why = `is larger than ${formatSize(limit)}, which is the limit for such a file`;

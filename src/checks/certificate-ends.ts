@@ -1,13 +1,10 @@
 import type { Milliseconds } from '../domain/time.js';
-import {
-  byEnd,
-  certificatesIn,
-  describeCertificate,
-  type HostCertificate,
-  type HostReport,
-} from '../domain/operations/upkeep.js';
+import { byEnd, certificatesIn, type HostCertificate, type HostReport } from '../domain/operations/upkeep.js';
 import { valueOf, type Facts } from './observe.js';
-import { finding, notice, type Finding } from '../domain/checks/finding.js';
+import { asNotice, type Finding } from '../domain/checks/finding.js';
+import { care } from '../domain/problems/findings/care.js';
+import { unprefixed } from '../domain/problems/findings/phrases.js';
+import { foreign } from '../domain/problems/problem.js';
 
 /** Normally, pgcm renews a certificate much earlier. */
 const EXPIRY_WARNING: Milliseconds = 30 * 24 * 3_600_000;
@@ -52,16 +49,16 @@ export function expiryProblems(all: readonly HostCertificate[], now: number): re
   return all
     .filter((one) => endsWithin(one, one.kind === 'ca' ? CA_NOTICE : warningTime(one)))
     .map((one) => {
-      const text = `${describeCertificate(one)} ${Date.parse(one.expires) < now ? 'expired' : 'expires'} on ${one.expires.slice(0, 10)}`;
-      return (endsWithin(one, warningTime(one)) ? finding : notice)('certificate', '', text, wayOut(one));
+      const code = Date.parse(one.expires) < now ? 'certificate-expired' : 'certificate-expires';
+      const found = unprefixed(care(code, one.host, one));
+      return endsWithin(one, warningTime(one)) ? found : asNotice(found);
     });
 }
 
 export function siteFileProblems(hosts: readonly HostReport[]): readonly Finding[] {
   return hosts.flatMap(({ name, clientTlsProblem, shutDown }) => {
     if (clientTlsProblem === undefined || shutDown !== undefined) return [];
-    const text = `${name} keeps its last good certificate for clients, because the files cannot be used: ${clientTlsProblem}`;
-    return finding('certificate-files', '', text, replaceSiteFiles(name));
+    return unprefixed(care('site-certificate-unusable', name, { error: foreign(clientTlsProblem) }));
   });
 }
 
@@ -74,25 +71,6 @@ export async function missingSiteCertificates(
   const reports = hosts.filter((host) => members.some(({ name }) => name === host.name));
   const lacking = reports.filter(({ certificates }) => !certificates.some(({ kind }) => kind === 'clients'));
   if (lacking.length === 0 || lacking.length === reports.length) return [];
-  const report = (await hasVip()) === true ? finding : notice;
-  return lacking.map(({ name }) =>
-    report(
-      'certificate',
-      '',
-      `${name} lacks your certificate for clients, which other database hosts show. Clients that trust only your CA cannot connect there`,
-      `run on ${name}: pgcm certificates clients --client-tls-cert FILE --client-tls-key FILE`,
-    ),
-  );
-}
-
-const replaceSiteFiles = (host: string): string =>
-  `replace the files of client-tls-cert and client-tls-key, and run on ${host}: pgcm certificates clients`;
-
-function wayOut({ kind, host }: HostCertificate): string {
-  if (kind === 'ca')
-    return 'if pgcm init created the cluster, run on a database host: pgcm certificates replace-ca';
-  if (kind === 'clients') return replaceSiteFiles(host);
-  if (kind === 'server')
-    return 'pgcm does not renew it: see "A certificate of your own" in docs/certificates.md';
-  return `if pgcm created this certificate, run on ${host}: systemctl start pgcm-renew && journalctl --unit pgcm-renew`;
+  const found = lacking.map(({ name }) => unprefixed(care('site-certificate-missing', name)));
+  return (await hasVip()) === true ? found : found.map(asNotice);
 }

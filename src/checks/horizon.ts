@@ -1,7 +1,7 @@
 import type { HorizonHolder, IdAge, Slot } from '../domain/checks/checkup.js';
-import { finding, notice, type Finding } from '../domain/checks/finding.js';
-import { describeBackend } from '../domain/checks/open-transaction.js';
-import { literal } from '../domain/checks/sql-literal.js';
+import { asNotice, type Finding } from '../domain/checks/finding.js';
+import { heldBy, vacuum } from '../domain/problems/findings/vacuum.js';
+import type { Problem } from '../domain/problems/problem.js';
 import { slotOf } from '../domain/replication/entitlement.js';
 import type { NodeFacts } from './node-facts.js';
 import { checkupOf, primaryNode, topologyOf, valueOf, type Facts } from './observe.js';
@@ -23,32 +23,16 @@ export function wraparoundFindings(facts: Facts): readonly Finding[] {
   return ages.filter(({ age }) => age >= NOTABLE_AGE).map((one) => wraparound(one, primary, facts));
 }
 
-function wraparound({ of, database, age, stopAge }: IdAge, primary: NodeFacts, facts: Facts): Finding {
-  const refused = of === 'multixact' ? 'to lock a row for several transactions' : 'all writes';
-  const state =
-    age >= stopAge
-      ? `PostgreSQL refuses ${refused} to prevent a wraparound: its ${of} IDs are used up`
-      : `only ${counted(stopAge - age)} ${of} IDs are left until PostgreSQL refuses ${refused} to prevent a wraparound`;
-  const cause = of === 'multixact' ? oldestTransaction(primary) : causeOn(primary, facts, NOTABLE_AGE / 2);
-  const why =
-    cause === undefined
-      ? 'pgcm sees nothing that holds back VACUUM'
-      : `VACUUM ${of === 'multixact' ? 'may be' : 'is'} held back by ${cause.what}`;
-  const text = `${state}. The oldest ID that is not frozen is in the database ${database}. ${why}. A failover cannot help`;
-  const vacuum = `run on ${primary.name} as the user postgres: vacuumdb --all. If the age stays, see "Transaction IDs run out" in docs/troubleshooting.md`;
-  const wayOut = cause === undefined ? vacuum : `${cause.cure}. Then ${vacuum}`;
-  if (age >= stopAge && of === 'transaction') return finding('wraparound-stop', primary.name, text, wayOut);
-  return (age >= DANGEROUS_AGE ? finding : notice)('wraparound', primary.name, text, wayOut);
+function wraparound(ids: IdAge, primary: NodeFacts, facts: Facts): Finding {
+  const cause =
+    ids.of === 'multixact' ? oldestTransaction(primary) : causeOn(primary, facts, NOTABLE_AGE / 2);
+  const isStopped = ids.age >= ids.stopAge && ids.of === 'transaction';
+  const code = isStopped ? 'transaction-ids-used-up' : 'ids-run-out';
+  const found = vacuum(code, primary.name, { ...ids, cause });
+  return isStopped || ids.age >= DANGEROUS_AGE ? found : asNotice(found);
 }
 
-const counted = (count: number): string => String(count).replace(/\B(?=(\d{3})+$)/g, ',');
-
-export interface HorizonCause {
-  readonly what: string;
-  readonly cure: string;
-}
-
-function oldestTransaction(node: NodeFacts): HorizonCause | undefined {
+function oldestTransaction(node: NodeFacts): Problem | undefined {
   const oldest = checkupOf(node)?.server?.horizonHolders.find(
     ({ kind, xminAge }) => kind !== 'feedback' && xminAge >= SUSPECT_AGE,
   );
@@ -68,7 +52,7 @@ export function causeOn(
   facts: Facts,
   least: number,
   behind: readonly NodeFacts[] = [],
-): HorizonCause | undefined {
+): Problem | undefined {
   const { slots = [], horizonHolders = [] } = checkupOf(node)?.server ?? {};
   const oldest = Math.max(0, ...[...slots, ...horizonHolders].map(({ xminAge }) => xminAge));
   if (oldest < least) return undefined;
@@ -78,18 +62,14 @@ export function causeOn(
   const open = holders.find(({ kind }) => kind === 'prepared' || kind === 'writer');
   if (open !== undefined) return ofHolder(open, node.name);
   const foreign = oldSlots.find(({ name }) => ownerOf(name, facts) === undefined);
-  if (foreign !== undefined) return ofSlot(foreign, node.name);
+  if (foreign !== undefined) return heldBy('xmin-of-slot', node.name, foreign);
   const [holder, slot] = [holders[0], oldSlots[0]];
   const standby = slot ? ownerOf(slot.name, facts) : holder?.kind === 'feedback' && holder.application;
   const next = facts.nodes.find((one) => one.name === standby && one !== node && !behind.includes(one));
   const there = next && causeOn(next, facts, AS_OLD * oldest, [...behind, node]);
-  if (there !== undefined)
-    return { ...there, what: `the feedback of the standby ${standby}, because of ${there.what}` };
+  if (there !== undefined) return heldBy('xmin-of-standby', String(standby), { cause: there });
   if (slot === undefined) return holder && ofHolder(holder, node.name);
-  return {
-    what: `the feedback of the standby ${standby}, in the slot ${slot.name} on ${node.name}`,
-    cure: slot.active ? endQueriesOn(String(standby)) : `start ${standby}, or remove it from the cluster`,
-  };
+  return heldBy('xmin-of-standby-slot', node.name, { ...slot, standby: String(standby) });
 }
 
 /** The member that uses this slot as a standby. */
@@ -99,38 +79,7 @@ export function ownerOf(slot: string, facts: Facts): string | undefined {
   return all.find(({ name }) => slotOf(name) === slot)?.name;
 }
 
-const endQueriesOn = (standby: string): string =>
-  `on ${standby}, end the oldest transaction in pg_stat_activity, or drop the oldest slot in pg_replication_slots if nobody needs it`;
-
-function ofSlot({ name, active, synced }: Slot, member: string): HorizonCause {
-  if (synced && !active)
-    return {
-      what: `the copy of the failover slot ${name} on ${member}`,
-      cure: 'check the receiver of this slot on the primary',
-    };
-  const drop = `run on ${member}: SELECT pg_drop_replication_slot('${name}')`;
-  return {
-    what: `the ${active ? '' : 'unused '}replication slot ${name} on ${member}`,
-    cure: active
-      ? `let its receiver catch up or end its old transaction; if nobody needs it, stop it and ${drop}`
-      : `start its receiver; if that is gone for good, ${drop}`,
-  };
-}
-
-function ofHolder(holder: HorizonHolder, member: string): HorizonCause {
-  const { kind, gid, pid, user, database, application, address } = holder;
-  if (kind === 'prepared')
-    return {
-      what: `the prepared transaction ${literal(gid)} of the user ${user}`,
-      cure: `unless its transaction manager will commit it, run in the database ${database} on ${member}: ROLLBACK PREPARED ${literal(gid)}`,
-    };
-  if (kind === 'feedback')
-    return {
-      what: `the feedback of the standby ${application} at ${address || member}`,
-      cure: endQueriesOn('that standby'),
-    };
-  return {
-    what: `the transaction of ${describeBackend({ ...holder, age: 0 })} on ${member}`,
-    cure: `to end it, run on ${member}: SELECT pg_terminate_backend(${pid})`,
-  };
+function ofHolder(holder: HorizonHolder, member: string): Problem {
+  const kind = holder.kind === 'writer' || holder.kind === 'reader' ? 'transaction' : holder.kind;
+  return heldBy(`xmin-of-${kind}`, member, holder);
 }

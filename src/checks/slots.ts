@@ -1,6 +1,6 @@
 import type { Slot } from '../domain/checks/checkup.js';
-import { finding, type Finding } from '../domain/checks/finding.js';
-import { roundedSize } from '../domain/sizes.js';
+import type { Finding } from '../domain/checks/finding.js';
+import { vacuum } from '../domain/problems/findings/vacuum.js';
 import { causeOn, ownerOf } from './horizon.js';
 import type { NodeFacts } from './node-facts.js';
 import { checkupOf, primaryNode, reportOf, valueOf, type Facts } from './observe.js';
@@ -13,8 +13,6 @@ const hasOldXmin = ({ active, xminAge }: Slot): boolean =>
 
 const isStandby = ({ inspection }: NodeFacts): boolean => valueOf(inspection)?.postgres?.inRecovery === true;
 
-const dropAdvice = (name: string): string => `run there: SELECT pg_drop_replication_slot('${name}')`;
-
 /** Without the list of members, pgcm's own slots look like those of other programs. */
 const mayBeOwn = (node: NodeFacts, { coordination }: Facts): boolean =>
   checkupOf(node)?.runsPostgres === true && coordination.kind === 'failure';
@@ -25,45 +23,22 @@ export function slotFindings(node: NodeFacts, facts: Facts): readonly Finding[] 
 }
 
 function harmOf(slot: Slot, node: NodeFacts, facts: Facts): Finding | undefined {
-  const { name, active, synced, xminAge, retained, oversized } = slot;
+  const { name, active, synced, oversized } = slot;
   const member = ownerOf(name, facts);
   const owner = checkupOf(node)?.runsPostgres === true ? member : undefined;
   const report = owner === undefined ? undefined : reportOf(facts, owner);
   // Nobody reads from the slots of a standby. pgcm advances them, up to a checkpoint later.
   if (!active && (report?.streams === true || report?.state === 'primary')) return undefined;
-  const where = isStandby(node) ? ' on the primary if hot_standby_feedback is on' : '';
-  const harms = [
-    ...(hasOldXmin(slot)
-      ? [`has an xmin that is ${xminAge} transactions old, which holds back VACUUM${where}`]
-      : []),
-    ...(oversized ? [`retains ${roundedSize(retained)} of WAL`] : []),
-  ].join(', and ');
-  if (harms === '') return undefined;
-  const found = (what: string, wayOut: string): Finding =>
-    finding('slot', node.name, `${what} ${harms}`, wayOut);
+  if (!hasOldXmin(slot) && !oversized) return undefined;
+  const values = { ...slot, hasOldXmin: hasOldXmin(slot), isOnStandby: isStandby(node) };
   if (active) {
     const standby = hasOldXmin(slot) ? facts.nodes.find((one) => one.name === member) : undefined;
     const cause = standby && causeOn(node, facts, OLD_XMIN.active);
-    return found(
-      `the replication slot ${name}`,
-      cause
-        ? `the oldest cause is ${cause.what}; ${cause.cure}`
-        : 'check its receiver: SELECT * FROM pg_stat_replication',
-    );
+    return vacuum('active-slot-lags', node.name, { ...values, cause });
   }
-  if (owner !== undefined)
-    return found(
-      `pgcm's replication slot for ${owner}`,
-      `see why ${owner} is behind; pgcm limits this slot, and deletes it when that member is removed`,
-    );
-  if (synced)
-    return found(`the copy of the failover slot ${name}`, 'check the receiver of this slot on the primary');
-  if (mayBeOwn(node, facts))
-    return found(`the replication slot ${name}`, 'repair etcd first: a member may need this slot');
-  const wayOut = isStandby(node)
-    ? `if its receiver uses the primary now or is gone for good, ${dropAdvice(name)}`
-    : `start its receiver; if that is gone for good, ${dropAdvice(name)}`;
-  return found(`the unused replication slot ${name}`, wayOut);
+  if (owner !== undefined) return vacuum('member-slot-lags', node.name, { ...values, owner });
+  if (synced) return vacuum('slot-copy-lags', node.name, values);
+  return vacuum(mayBeOwn(node, facts) ? 'unknown-slot-lags' : 'unused-slot-lags', node.name, values);
 }
 
 /**
@@ -80,16 +55,6 @@ export function leftSlotFindings(facts: Facts): readonly Finding[] {
       (checkupOf(node)?.server?.slots ?? [])
         .filter(({ name, active, synced }) => !active && !synced && ownerOf(name, facts) === undefined)
         .filter((slot) => !slot.copied && !slot.oversized && !hasOldXmin(slot))
-        .map(({ name, logical, xminAge, retained }) => {
-          const vacuum =
-            xminAge > 0 ? `, and can hold back VACUUM on the primary by ${xminAge} transactions` : '';
-          const text = `nothing reads the ${logical ? 'logical' : 'physical'} replication slot ${name} on this standby. So far, it retains ${roundedSize(retained)} of WAL${vacuum}`;
-          return finding(
-            'left-slot',
-            node.name,
-            text,
-            `unless a receiver will use it on this member, ${dropAdvice(name)}`,
-          );
-        }),
+        .map((slot) => vacuum('slot-left-on-standby', node.name, slot)),
     );
 }

@@ -119,7 +119,6 @@ export function memberTrials(
       const links = voter === undefined ? [] : [tryEtcdLinks(etcd, voter, signal)];
       return (await Promise.all([tryOtherEtcd(etcd, primary, signal), ...links])).flat();
     },
-    // The etcd role of an earlier release may not read the proxies.
     ofProxies: (signal) => proxyFailures(etcd, signal).catch(() => undefined),
   };
 }

@@ -199,7 +199,7 @@ describe('the last backup that has passed a verification', () => {
     assert.equal(await site.run('D'), 'BbCD');
     site.trusted = { ...site.trusted, primary: 'pg02' };
     assert.equal(await site.verify('fails'), 'BbCD');
-    assert.match(site.status.notes.join(), /the backup b is the last that has passed/);
+    assert.deepEqual(site.status.notes.map(({ code, values }) => [code, values]), [['verified-backup-spared', { label: 'b' }]]);
     assert.equal(await site.verify('passes'), 'D');
     assert.deepEqual(site.status.notes, []);
     assert.equal(await site.run('E'), 'E');

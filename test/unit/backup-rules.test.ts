@@ -87,9 +87,9 @@ describe('the retention', () => {
     assert.equal(expiryHold({ spec }), undefined);
     const during = (...flags: string[]) =>
       expiryHold({ spec, operations: [operationOf('restore', { flags })] });
-    assert.match(during() ?? '', /restore runs/);
+    assert.equal(during()?.code, 'expiry-held-by-restore');
     assert.equal(during('dry-run'), undefined);
-    assert.match(expiryHold({ spec: { ...spec, restored } }) ?? '', /pgcm restore --discard/);
+    assert.equal(expiryHold({ spec: { ...spec, restored } })?.code, 'expiry-held-after-restore');
   });
 
   it('from a recovery kit is held until a setup names it', () => {
@@ -103,7 +103,7 @@ describe('the retention', () => {
       );
       return expiryHold({ spec: { ...EMPTY_SPEC, backup: { ...policy, ...next } } });
     };
-    assert.match(holdAfter('') ?? '', /pgcm backup setup --keep-backups 14d/);
+    assert.deepEqual([holdAfter('')?.code, holdAfter('')?.values], ['expiry-held-by-kit', { keep: '14d' }]);
     assert.equal(holdAfter('14d'), undefined);
   });
 

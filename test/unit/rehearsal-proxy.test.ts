@@ -238,7 +238,7 @@ describe('the rehearsal of a proxy', () => {
 });
 
 describe('roles that come and go', () => {
-  const whyClosed = 'the role does not exist';
+  const whyClosed = 'role-is-missing';
   const leases = (more: Partial<ClientWay>): readonly ClientWay[] =>
     Array.from({ length: 5_000 }, (_, n) => ({ ...wayOf(`lease_${n}`), ...more }));
 

@@ -9,7 +9,12 @@ import {
 import { sessionFeatures } from '../../domain/routing/session-use.js';
 import { object, sparse } from '../../util/text/wire-object.js';
 import { integer, many, optional, optionalText } from './fields.js';
-import { rehearsalParts, type MemberRehearsal } from '../../domain/checks/rehearsal.js';
+import {
+  failureCauses,
+  rehearsalParts,
+  type Failure,
+  type MemberRehearsal,
+} from '../../domain/checks/rehearsal.js';
 import { statement } from './statements.js';
 
 /** Converts the messages about checkups, unlogged tables and rehearsals in proto/failover.proto to their types and back. */
@@ -155,9 +160,23 @@ export const unloggedTablesResponse: z.ZodType<UnloggedTables> = sparse(
 
 export const rehearseRequest = object({ max_age_ms: integer });
 
+const part = oneOf([...rehearsalParts, 'unknown'], 'unknown');
+const sentFailure = object({ part, member: text, about: text, why: text, cause: text, lacks: text });
+
+/** 0.6.0 names a missing file only in its sentence. Without that name, a lack that all members share would bar a move. */
+const LACK_OF_0_6 =
+  /^the (?:role (.+) loads the )?(?:library|collation|dictionary file) (.+?)(?:(?:, which)? is (?:not installed|missing or unreadable)$| cannot load its locale)/s;
+
+const failure = z.codec(sentFailure, z.custom<Failure>(), {
+  decode: ({ cause: sent, lacks: named, ...rest }) => {
+    const cause = failureCauses.find((one) => one === sent);
+    const lacks = named || LACK_OF_0_6.exec(rest.why)?.slice(1).filter(Boolean).join('/');
+    return { ...rest, ...(cause && { cause }), ...(lacks && { lacks }) };
+  },
+  encode: (one) => ({ ...one, cause: one.cause ?? '', lacks: one.lacks ?? '' }),
+});
+
 export const rehearseResponse: z.ZodType<MemberRehearsal> = object({
-  failures: many(
-    object({ part: oneOf([...rehearsalParts, 'unknown'], 'unknown'), member: text, about: text, why: text }),
-  ),
+  failures: many(failure),
   untried: integer,
 });

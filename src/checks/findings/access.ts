@@ -2,9 +2,8 @@ import { isDeepStrictEqual } from 'node:util';
 import type { AccessRule, RemoteLogin } from '../../domain/checks/checkup.js';
 import { matches } from '../../util/access-rules.js';
 import { addressOf, checkupOf, primaryNode, type Facts } from '../observe.js';
-import { finding, type Finding } from '../../domain/checks/finding.js';
-
-const MOST_LOGINS = 3;
+import type { Finding } from '../../domain/checks/finding.js';
+import { configuration } from '../../domain/problems/findings/settings.js';
 
 /** Compares pg_hba.conf of each standby with that of the primary, and with the logins that the primary has now. */
 export function accessFindings(facts: Facts): readonly Finding[] {
@@ -19,19 +18,10 @@ export function accessFindings(facts: Facts): readonly Finding[] {
     const refused = needed.filter(
       (login) => refuses(rules, login) && (login.database === '' || !refuses(wanted, login)),
     );
-    const wayOut = `compare the file with that of ${primary.name}, then run there: SELECT pg_reload_conf()`;
-    if (refused.length === 0) {
-      const text = `pg_hba.conf differs from that of the primary ${primary.name}`;
-      return [finding('hba-differs', node.name, text, `unless this is intended, ${wayOut}`)];
-    }
-    const more = refused.length > MOST_LOGINS ? `, and ${refused.length - MOST_LOGINS} more` : '';
-    const text = `as the primary, this member would refuse these logins because of its pg_hba.conf: ${refused.slice(0, MOST_LOGINS).map(describe).join(', ')}${more}`;
-    return [finding('hba-refuses', node.name, text, wayOut)];
+    return refused.length === 0
+      ? [configuration('hba-file-differs', node.name, { primary: primary.name })]
+      : [configuration('hba-would-refuse', node.name, { primary: primary.name, logins: refused })];
   });
-}
-
-function describe({ user, database, address }: RemoteLogin): string {
-  return `${user} from ${address} ${database === '' ? 'for replication' : `to the database ${database}`}`;
 }
 
 /** The logins that the member at `next` would get if it replaced the primary at `old`. */

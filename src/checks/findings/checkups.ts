@@ -1,124 +1,67 @@
-import type { ArchiveQueue, Checkup, ConfigError, Disk, ServerCheckup } from '../../domain/checks/checkup.js';
+import type { ArchiveQueue, Disk, ServerCheckup } from '../../domain/checks/checkup.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatWholeSeconds } from '../../domain/spans.js';
-import { roundedSize } from '../../domain/sizes.js';
 import type { NodeFacts } from '../node-facts.js';
 import { addressOf, checkupOf, primaryNode, reportOf, valueOf, type Facts } from '../observe.js';
 import { slotFindings } from '../slots.js';
-import { howToAllowWrites } from './readiness.js';
-import { finding, notice, type Finding } from '../../domain/checks/finding.js';
+import { asNotice, type Finding } from '../../domain/checks/finding.js';
+import { checkups } from '../../domain/problems/findings/checkups.js';
+import { configuration } from '../../domain/problems/findings/settings.js';
+import { foreign, uncoded } from '../../domain/problems/problem.js';
 
-/** Judges the checkup and the report of each member. The functions below leave the subject to this one. */
+/** Judges the checkup and the report of each member. */
 export function checkupFindings(facts: Facts): readonly Finding[] {
   return facts.nodes.flatMap((node) => {
     const checkup = checkupOf(node);
-    const found = [
+    return [
       ...unfit(node, facts),
-      ...(checkup?.server === undefined ? [] : ofServer(checkup.server, checkup)),
+      ...(checkup?.server === undefined ? [] : ofServer(checkup.server, node, facts)),
       ...slotFindings(node, facts),
       ...readOnlyStandby(node, facts),
       ...lag(node, facts),
-      ...fullDisks(checkup?.disks ?? []),
-      ...spool(checkup?.spool),
+      ...fullDisks(node.name, checkup?.disks ?? []),
+      ...spool(node.name, checkup?.spool),
     ];
-    const restart = reportOf(facts, node.name)?.obeys === true && { wayOut: 'run: pgcm restart --pending' };
-    return found.map((one) => ({
-      ...one,
-      ...(one.kind === 'pending-restart' && restart),
-      subject: node.name,
-    }));
   });
 }
 
 function* unfit({ name }: NodeFacts, facts: Facts): Generator<Finding> {
   const why = reportOf(facts, name)?.unfit;
   if (why === undefined || primaryNode(facts)?.name === name) return;
-  const wayOut = 'remove the cause; pgcm notices this by itself';
-  yield finding('unfit', '', `this member could not take over now: ${why}`, wayOut);
+  yield checkups('could-not-take-over', name, { why: uncoded(why) });
 }
-
-const RELOAD = 'SELECT pg_reload_conf()';
 
 function* readOnlyStandby(node: NodeFacts, facts: Facts): Generator<Finding> {
   const isStandby = valueOf(node.inspection)?.postgres?.inRecovery === true;
+  if (!isStandby || checkupOf(node)?.server?.readOnly !== true) return;
   // A member whose PostgreSQL pgcm runs also reports this itself, as `unfit`, but a moment later.
-  if (
-    !isStandby ||
-    checkupOf(node)?.server?.readOnly !== true ||
-    reportOf(facts, node.name)?.unfit !== undefined
-  )
-    return;
-  yield finding(
-    'read-only',
-    '',
-    'as the primary, this member would refuse writes, because default_transaction_read_only is on',
-    howToAllowWrites(facts),
-  );
+  if (reportOf(facts, node.name)?.unfit !== undefined) return;
+  const isInSpec = valueOf(facts.coordination)?.spec?.settings['default_transaction_read_only'] !== undefined;
+  yield configuration('standby-read-only', node.name, { isInSpec });
 }
 
-function* ofServer(server: ServerCheckup, { runsPostgres }: Checkup): Generator<Finding> {
-  yield* server.configErrors.map(configError);
-  yield* pendingRestart(server, runsPostgres);
-  if (server.replayPaused) {
-    yield finding(
-      'replay-paused',
-      '',
-      'this standby has paused the replay of WAL',
-      "see PostgreSQL's log for the reason; if it was paused by hand, run there: SELECT pg_wal_replay_resume()",
-    );
+function* ofServer(server: ServerCheckup, node: NodeFacts, facts: Facts): Generator<Finding> {
+  const { name } = node;
+  for (const { message, ...place } of server.configErrors) {
+    const found = configuration('config-file-error', name, { ...place, error: foreign(message) });
+    yield place.prevents === 'none' ? asNotice(found) : found;
   }
-  yield* archive(server.archive);
-  if (server.missingHugePages > 0) {
-    yield finding(
-      'huge-pages',
-      '',
-      'PostgreSQL has large buffers but no huge pages, so its processes exit slowly, and a switchover pauses longer',
-      `put vm.nr_hugepages = ${server.missingHugePages} into /etc/sysctl.d/60-postgresql.conf, and reboot this host. See "Huge pages" in docs/settings.md`,
-    );
-  }
+  yield* pendingRestart(server, node, reportOf(facts, name)?.obeys === true);
+  if (server.replayPaused) yield checkups('replay-is-paused', name);
+  yield* archive(name, server.archive);
+  const pages = server.missingHugePages;
+  if (pages > 0) yield configuration('huge-pages-missing', name, { pages });
 }
 
-const consequences = {
-  reload: 'PostgreSQL ignores every reload, and would not start again',
-  start: 'PostgreSQL would not start again',
-  serving: 'After its next start, other hosts could not connect to PostgreSQL',
-  none: 'PostgreSQL ignores this file',
-} as const;
-
-function configError({ file, line, message, prevents }: ConfigError): Finding {
-  const place = `${file || 'the configuration'}${line > 0 ? `, line ${line}` : ''}`;
-  return (prevents === 'none' ? notice : finding)(
-    'config-error',
-    '',
-    `error in ${place}: ${message}. ${consequences[prevents]}`,
-    `correct the file, then run there: ${RELOAD}`,
-  );
-}
-
-function* pendingRestart({ pendingRestart: all }: ServerCheckup, runsPostgres: boolean): Generator<Finding> {
-  const kind = 'pending-restart';
-  const held = all.filter(({ overridden }) => overridden && runsPostgres).map(({ name }) => name);
-  const changed = all.filter(({ overridden }) => !overridden).map(({ name }) => name);
-  if (changed.length > 0) {
-    const text = `PostgreSQL must be restarted to use the new value of ${changed.join(', ')}`;
-    const how = runsPostgres
-      ? 'stop it with pg_ctl stop, and it is started again'
-      : 'use the cluster manager';
-    const wayOut = `on the primary, first run: pgcm failover; to restart a standby, ${how}`;
-    yield finding(kind, '', text, wayOut);
-  }
-  if (held.includes('shared_buffers')) {
-    const text =
-      'shared_buffers was too large for the memory of this host, so pgcm has started PostgreSQL with less';
-    const wayOut = 'add memory, or lower the value, as pgcm config tune does. Then restart this member';
-    yield finding(kind, '', text, wayOut);
-  }
+function* pendingRestart(server: ServerCheckup, node: NodeFacts, isNative: boolean): Generator<Finding> {
+  const runsPostgres = checkupOf(node)?.runsPostgres === true;
+  const held = server.pendingRestart.flatMap((one) => (one.overridden && runsPostgres ? one.name : []));
+  const settings = server.pendingRestart.flatMap((one) => (one.overridden ? [] : one.name));
+  if (settings.length > 0)
+    yield configuration('setting-needs-restart', node.name, { settings, isNative, runsPostgres });
+  if (held.includes('shared_buffers')) yield configuration('shared-buffers-reduced', node.name, { isNative });
   const raised = held.filter((name) => name !== 'shared_buffers');
-  if (raised.length > 0) {
-    const text = `the configured value of ${raised.join(', ')} is not in effect yet: pgcm has started PostgreSQL with the value that a standby needs`;
-    const wayOut = 'see docs/settings.md';
-    yield finding(kind, '', text, wayOut);
-  }
+  if (raised.length > 0)
+    yield configuration('setting-held-for-standby', node.name, { settings: raised, isNative });
 }
 
 const MEGABYTE = 1_024 ** 2;
@@ -139,9 +82,7 @@ function lag(node: NodeFacts, facts: Facts): readonly Finding[] {
   const isIt = ({ name }: { readonly name: string }): boolean => name === node.name;
   const unreceived = valueOf(primary.inspection)?.postgres?.senders.find(isIt)?.lag ?? 0;
   const behind = unreceived + (checkupOf(primary)?.server?.replays.find(isIt)?.backlog ?? 0);
-  if (behind <= FAR_BEHIND) return [];
-  const text = `this standby is ${roundedSize(behind)} of WAL behind the primary`;
-  return [notice('replay-lag', '', text, 'wait; if the lag grows, check its network and its disk')];
+  return behind > FAR_BEHIND ? [asNotice(checkups('standby-far-behind', node.name, { bytes: behind }))] : [];
 }
 
 function* replayLag({ name }: NodeFacts, facts: Facts): Generator<Finding> {
@@ -153,12 +94,8 @@ function* replayLag({ name }: NodeFacts, facts: Facts): Generator<Finding> {
   if (replay === undefined || replay.backlog === 0) return;
   const isLarge = replay.backlog > LARGE_BACKLOG;
   if (replay.delay < (isLarge ? NOTABLE_DELAY : LONG_DELAY)) return;
-  yield (isLarge && replay.delay >= LONG_DELAY ? finding : notice)(
-    'replay-lag',
-    '',
-    `this standby has not replayed ${roundedSize(replay.backlog)} of its WAL, and is ${formatWholeSeconds(replay.delay)} behind. A promotion must replay this WAL first`,
-    "wait, or run there: SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'",
-  );
+  const found = checkups('replay-backlog', name, { bytes: replay.backlog, delay: replay.delay });
+  yield isLarge && replay.delay >= LONG_DELAY ? found : asNotice(found);
 }
 
 /** Whether a promotion of this standby would first have to replay more than `limit` bytes of WAL that is not fresh. */
@@ -175,7 +112,7 @@ const CRITICAL = { share: 0.05, bytes: 1_024 * MEGABYTE };
 /** Four WAL files. */
 const LEAST_FREE = 64 * MEGABYTE;
 
-function fullDisks(disks: readonly Disk[]): readonly Finding[] {
+function fullDisks(member: string, disks: readonly Disk[]): readonly Finding[] {
   // pg_wal is usually on the disk of the data directory.
   const distinct = disks.filter(
     (disk, at) =>
@@ -187,10 +124,8 @@ function fullDisks(disks: readonly Disk[]): readonly Finding[] {
     const isBelow = ({ share, bytes }: typeof LOW): boolean =>
       free < Math.max(LEAST_FREE, Math.min(share * size, bytes));
     if (!isBelow(LOW)) return [];
-    const text = `the disk of ${path} is nearly full: ${roundedSize(free)} of ${roundedSize(size)} are free`;
-    const wayOut =
-      'free some space or enlarge the disk, but never delete files in pg_wal; see "A disk is nearly full" in docs/troubleshooting.md';
-    return [(isBelow(CRITICAL) ? finding : notice)('disk-full', '', text, wayOut)];
+    const found = checkups('disk-nearly-full', member, { path, free, size });
+    return [isBelow(CRITICAL) ? found : asNotice(found)];
   });
 }
 
@@ -198,34 +133,20 @@ function fullDisks(disks: readonly Disk[]): readonly Finding[] {
 const SLOW_ARCHIVE: Milliseconds = 15_000;
 const LONG_QUEUE = 8;
 
-function* archive(queue: ArchiveQueue | undefined): Generator<Finding> {
+function* archive(member: string, queue: ArchiveQueue | undefined): Generator<Finding> {
   if (queue === undefined || queue.files === 0) return;
-  if (queue.error !== undefined) {
-    const text = `the WAL archive fails: ${queue.error}; ${describeQueue(queue)}`;
-    const wayOut =
-      "see the error of archive_command in PostgreSQL's log, and run there: SELECT * FROM pg_stat_archiver";
-    yield finding('archive-failing', '', text, wayOut);
-  } else if (queue.age >= SLOW_ARCHIVE || queue.files >= LONG_QUEUE) {
-    const text = `the WAL archive is slow: ${describeQueue(queue)}`;
-    const wayOut =
-      'check that the archive or the backup repository answers, and run there: SELECT * FROM pg_stat_archiver';
-    yield finding('archive-slow', '', text, wayOut);
-  }
+  const { files, age, error } = queue;
+  if (error !== undefined)
+    yield checkups('archive-command-fails', member, { files, age, error: foreign(error) });
+  else if (age >= SLOW_ARCHIVE || files >= LONG_QUEUE)
+    yield checkups('archive-is-slow', member, { files, age });
 }
 
-function* spool(queue: ArchiveQueue | undefined): Generator<Finding> {
+function* spool(member: string, queue: ArchiveQueue | undefined): Generator<Finding> {
   if (queue === undefined || queue.files === 0) return;
-  const text = `pgcm still has to archive WAL that this member wrote on an earlier timeline: ${describeQueue(queue)}`;
-  const kind = queue.error === undefined ? 'archive-slow' : 'archive-failing';
-  const wayOut =
-    'keep this host until they are archived; to follow it, run there: journalctl --unit pgcm-supervise';
-  yield finding(kind, '', queue.error === undefined ? text : `${text}; ${queue.error}`, wayOut);
-}
-
-function describeQueue({ files, age }: ArchiveQueue): string {
-  return files === 1
-    ? `1 file has waited for ${formatWholeSeconds(age)}`
-    : `${files} files wait, the oldest for ${formatWholeSeconds(age)}`;
+  const { files, age, error } = queue;
+  if (error === undefined) yield checkups('spool-waits', member, { files, age });
+  else yield checkups('spool-fails', member, { files, age, error: foreign(error) });
 }
 
 /** Reports the members whose configuration pgcm could not check. */
@@ -235,14 +156,10 @@ export function uncheckedFindings({ nodes }: Facts): readonly Finding[] {
     // If PostgreSQL does not answer at all, or shuts pgcm out, another finding says so.
     if (checkup === undefined || postgres === undefined || postgres.accessCause !== undefined) return [];
     if (checkup.failure !== undefined) {
-      const text = `pgcm could not check the configuration, the archive and the slots: ${checkup.failure}`;
-      const wayOut = 'if this lasts, see the log of PostgreSQL';
-      return [(checkup.runsPostgres ? finding : notice)('not-checked', node.name, text, wayOut)];
+      const found = checkups('checkup-failed', node.name, { error: foreign(checkup.failure) });
+      return [checkup.runsPostgres ? found : asNotice(found)];
     }
     const denied = checkup.server?.denied ?? [];
-    if (denied.length === 0) return [];
-    const text = `pgcm's role may not read ${denied.join(', ')}, so errors in the configuration files can go unnoticed`;
-    const wayOut = 'see "Rights for the checks" in docs/reference/findings.md';
-    return [notice('not-checked', node.name, text, wayOut)];
+    return denied.length === 0 ? [] : [asNotice(checkups('checkup-denied', node.name, { denied }))];
   });
 }

@@ -1,37 +1,31 @@
 import type { Setting } from '../../domain/checks/checkup.js';
+import { groupsOf } from '../../domain/groups.js';
 import { checkupOf, reportOf, valueOf, type Facts } from '../observe.js';
-import { notice, type Finding } from '../../domain/checks/finding.js';
+import type { Finding } from '../../domain/checks/finding.js';
+import { configuration, type MembersByValue } from '../../domain/problems/findings/settings.js';
 
 /** Notices about members that would behave differently as the primary. */
 export function differenceFindings(facts: Facts): readonly Finding[] {
   return [...builds(facts), ...options(facts), ...settings(facts), ...weakCommits(facts)];
 }
 
-type Values = readonly (readonly [member: string, value: string])[];
+type Values = readonly (readonly [member: string, value: string | undefined])[];
 
-/** Returns a text such as `8MB on pg01; 4MB on pg02, pg03`, or undefined if all members have the same value. */
-function describe(values: Values): string | undefined {
-  const distinct = [...new Set(values.map(([, value]) => value))];
-  if (distinct.length < 2) return undefined;
-  const membersWith = (value: string): string =>
-    values.flatMap(([member, one]) => (one === value ? member : [])).join(', ');
-  return distinct.map((value) => `${value} on ${membersWith(value)}`).join('; ');
-}
+const byValue = (values: Values): MembersByValue =>
+  groupsOf(values, ([, value]) => value).map((group) => [group[0][1], group.map(([member]) => member)]);
 
 function builds(facts: Facts): readonly Finding[] {
   // Where pgcm does not run on the database hosts, one daemon answers for all members.
   const answering = facts.nodes.filter(
     ({ inspection, api }) => inspection.kind === 'answer' && api.isShared !== true,
   );
-  const text = describe(
-    answering.map((node) => [
-      node.name,
-      checkupOf(node)?.build ?? reportOf(facts, node.name)?.build ?? '0.1.0 or older',
-    ]),
+  const groups = byValue(
+    answering.flatMap((node): Values => {
+      const build = checkupOf(node)?.build ?? reportOf(facts, node.name)?.build;
+      return build === undefined ? [] : [[node.name, build]];
+    }),
   );
-  if (text === undefined) return [];
-  const wayOut = 'finish the upgrade; to see what is installed, run on each host: pgcm version';
-  return [notice('builds-differ', '', `the members run different builds of pgcm: ${text}`, wayOut)];
+  return groups.length < 2 ? [] : [configuration('pgcm-builds-differ', [], { groups })];
 }
 
 interface Listed {
@@ -40,20 +34,20 @@ interface Listed {
   readonly uncompared: readonly string[];
 }
 
-/** Returns each name that has different values, with a description of the values. */
+/** Each name that has different values. @param hasDefaults whether a member that lacks a name has its default */
 function differing(
   members: readonly Listed[],
-  missing: string | undefined,
-): readonly (readonly [string, string])[] {
+  hasDefaults: boolean,
+): readonly { readonly name: string; readonly groups: MembersByValue }[] {
   const names = new Set(members.flatMap((one) => one.settings.map(({ name }) => name)));
   return [...names].sort().flatMap((name) => {
-    const text = describe(
+    const groups = byValue(
       members.flatMap(({ member, settings: own, uncompared }): Values => {
-        const value = own.find((one) => one.name === name)?.value ?? missing;
-        return value === undefined || uncompared.includes(name) ? [] : [[member, value || "''"]];
+        const value = own.find((one) => one.name === name)?.value;
+        return (value === undefined && !hasDefaults) || uncompared.includes(name) ? [] : [[member, value]];
       }),
     );
-    return text === undefined ? [] : [[name, text] as const];
+    return groups.length < 2 ? [] : { name, groups };
   });
 }
 
@@ -65,11 +59,7 @@ function options({ nodes, coordination }: Facts): readonly Finding[] {
     settings: checkupOf(node)?.options ?? [],
     uncompared: overridden,
   }));
-  const wayOut =
-    "set one value in pgcm's configuration on all members, and run there: systemctl restart pgcm-supervise";
-  return differing(members, undefined).map(([name, text]) =>
-    notice('settings-differ', '', `pgcm's option ${name} differs: ${text}`, wayOut),
-  );
+  return differing(members, false).map((one) => configuration('option-differs', [], one));
 }
 
 /** The values of further settings are left out, so that they do not bury other findings. */
@@ -86,13 +76,12 @@ function settings({ nodes, coordination }: Facts): readonly Finding[] {
   const pending = members.flatMap(({ pendingRestart }) => pendingRestart.map(({ name }) => name));
   const isExplained = (name: string): boolean =>
     intended.includes(name) || (name in managed && pending.includes(name));
-  const all = differing(members, 'the default').filter(([name]) => !isExplained(name));
-  const texts = all.slice(0, MOST_SETTINGS).map(([name, text]) => `the setting ${name} differs: ${text}`);
-  const rest = all.slice(MOST_SETTINGS).map(([name]) => name);
-  if (rest.length > 0) texts.push(`these settings differ, too: ${rest.join(', ')}`);
-  const wayOut =
-    'unless this is intended, set one value on all members, and run there: SELECT pg_reload_conf()';
-  return texts.map((text) => notice('settings-differ', '', text, wayOut));
+  const all = differing(members, true).filter(({ name }) => !isExplained(name));
+  const names = all.slice(MOST_SETTINGS).map(({ name }) => name);
+  return [
+    ...all.slice(0, MOST_SETTINGS).map((one) => configuration('setting-differs', [], one)),
+    ...(names.length > 0 ? [configuration('more-settings-differ', [], { names })] : []),
+  ];
 }
 
 function weakCommits({ nodes }: Facts): readonly Finding[] {
@@ -100,8 +89,5 @@ function weakCommits({ nodes }: Facts): readonly Finding[] {
   const places = [...new Set(placesOf.flatMap(([, found]) => found))];
   if (places.length === 0) return [];
   const members = placesOf.flatMap(([name, found]) => (found.length > 0 ? name : []));
-  const more = places.length > MOST_SETTINGS ? `, and in ${places.length - MOST_SETTINGS} more places` : '';
-  const text = `synchronous_commit is ${places.slice(0, MOST_SETTINGS).join(', ')}${more}: a failover can lose such commits`;
-  const wayOut = 'unless this is intended, set it to on with ALTER SYSTEM, ALTER ROLE or ALTER DATABASE';
-  return [notice('weak-commit', members.join(', '), text, wayOut)];
+  return [configuration('synchronous-commit-weak', members, { places })];
 }

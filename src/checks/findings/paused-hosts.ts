@@ -1,7 +1,7 @@
 import type { JournalEntry } from '../../domain/operations/operation.js';
-import { formatSeconds } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { notice, type Finding } from '../../domain/checks/finding.js';
+import type { Finding } from '../../domain/checks/finding.js';
+import { ofHosts, type HostPause } from '../../domain/problems/findings/hosts.js';
 
 const DAY: Milliseconds = 86_400_000;
 
@@ -14,13 +14,6 @@ const STEP: Milliseconds = 5_000;
 
 /** The two entries about a pause come from the clocks of two hosts. */
 const CLOCK_SKEW: Milliseconds = 2_000;
-
-const MAX_SHOWN = 6;
-
-interface HostPause {
-  readonly member: string;
-  readonly span: Milliseconds;
-}
 
 /**
  * Reports repeated failovers that a higher silence-timeout would have avoided.
@@ -36,15 +29,7 @@ export function pausedHostFindings(
   );
   if (pauses.length < 2) return [];
   const advised = Math.ceil((MARGIN * Math.max(...pauses.map(({ span }) => span))) / STEP) * STEP;
-  const shown = pauses.slice(0, MAX_SHOWN).map(({ member, span }) => `${formatSeconds(span)} on ${member}`);
-  return [
-    notice(
-      'needless-failovers',
-      '',
-      `${pauses.length} failovers in the last 24 hours replaced a primary whose host was only paused or cut off. The latest pauses took about ${shown.join(', ')}`,
-      `to wait for such a host, run: pgcm config set silence-timeout=${advised / 1_000}s`,
-    ),
-  ];
+  return [ofHosts('paused-hosts-replaced', [], { pauses, advised })];
 }
 
 /** A pause lasts from the successor's last contact with the primary, until that primary finds itself replaced. */

@@ -1,6 +1,8 @@
 import { DAY, type Backup, type BackupPolicy } from './backup.js';
+import type { Finding } from '../checks/finding.js';
 import type { Coordination } from '../cluster/coordination.js';
 import { unfinished, mayBeOfKind } from '../operations/operation.js';
+import { ofBackups } from '../problems/findings/backups.js';
 import type { Milliseconds } from '../time.js';
 
 /** Which backups expire. pgcm decides this itself, because pgBackRest knows nothing of restores, and trusts the clock. */
@@ -8,29 +10,18 @@ import type { Milliseconds } from '../time.js';
 type Retention = Pick<BackupPolicy, 'keep' | 'every'>;
 
 /** Why nothing may expire now, and how to end that. */
-export function expiryHold({
-  spec,
-  operations,
-}: Pick<Coordination, 'spec' | 'operations'>): string | undefined {
-  if (spec?.restored !== undefined)
-    return 'no backup expires while the restore can be undone or repeated. To end that, run: pgcm restore --discard';
-  if (unfinished(operations).some((one) => mayBeOfKind(one, 'restore') && !one.isDryRun))
-    return 'no backup expires while a restore runs';
-  if (spec?.upgraded !== undefined)
-    return 'no backup expires while the upgrade is unfinished. To end that, run: pgcm upgrade --finish';
-  if (spec?.backup?.isKeepUnconfirmed === true)
-    return `no backup expires until you confirm or change the retention from the recovery kit. Run: pgcm backup setup --keep-backups ${spec.backup.keep}`;
-  return undefined;
+export function expiryHold(known: Pick<Coordination, 'spec' | 'operations'>): Finding | undefined {
+  const { restored, upgraded, backup } = known.spec ?? {};
+  if (restored !== undefined) return ofBackups('expiry-held-after-restore', []);
+  if (unfinished(known.operations).some((one) => mayBeOfKind(one, 'restore') && !one.isDryRun))
+    return ofBackups('expiry-held-by-restore', []);
+  if (upgraded !== undefined) return ofBackups('expiry-held-by-upgrade', []);
+  return backup?.isKeepUnconfirmed ? ofBackups('expiry-held-by-kit', [], { keep: backup.keep }) : undefined;
 }
 
-/** The command that ends the hold, if only an administrator can end it. */
-export function endOfHold({ spec }: Pick<Coordination, 'spec'>): string | undefined {
-  if (spec?.restored !== undefined) return 'pgcm restore --discard';
-  if (spec?.upgraded !== undefined) return 'pgcm upgrade --finish';
-  return spec?.backup?.isKeepUnconfirmed === true
-    ? `pgcm backup setup --keep-backups ${spec.backup.keep}`
-    : undefined;
-}
+/** The hold that only an administrator can end, if there is one. */
+export const lastingHold = ({ spec }: Pick<Coordination, 'spec'>): Finding | undefined =>
+  spec && expiryHold({ spec });
 
 /**
  * While verifications fail, the label of the last backup that has passed one. The id of the repository does not count,

@@ -128,7 +128,7 @@ export function verifier(
       .map(({ name }) => name)
       .sort()
       .at(-1);
-  // An earlier release takes the last name, so two releases could each leave the work to the other.
+  // Among different builds, 0.6.0 takes the last name. With another rule, each could leave the work to the other.
   const agree = new Set(standbys.map(({ build }) => build)).size === 1;
   return (
     lastOf(standbys.filter(({ job }) => job?.kind === 'verify')) ??

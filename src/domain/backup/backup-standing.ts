@@ -1,11 +1,13 @@
 import { DAY, type BackupNews, type BackupPolicy, type BackupState, type TimeRange } from './backup.js';
-import { endOfHold, expiryHold } from './backup-retention.js';
+import { expiryHold, lastingHold } from './backup-retention.js';
 import { isFuture, newsOf } from './backup-schedule.js';
 import type { Coordination } from '../cluster/coordination.js';
 import { oneLine } from '../one-line.js';
 import type { Milliseconds } from '../time.js';
-import { formatAge } from '../spans.js';
-import { finding, type Finding } from '../checks/finding.js';
+import { asNotice, type Finding } from '../checks/finding.js';
+import { ofBackups } from '../problems/findings/backups.js';
+import { unprefixed } from '../problems/findings/phrases.js';
+import { foreign } from '../problems/problem.js';
 import type { Target } from './restore-target.js';
 
 export interface BackupAges {
@@ -18,7 +20,7 @@ export interface BackupAges {
 const presentOf = (state: BackupState | undefined, clock: number): number =>
   state?.writtenAt === undefined ? clock : Math.max(clock, Date.parse(state.writtenAt));
 
-/** What can be restored. A primary with an older pgcm looks for no gaps, and leaves these fields as it found them. */
+/** What can be restored. A state that an earlier release has stored may lack the ranges, or have outdated ones. */
 export function coverageOf(state: BackupState | undefined): {
   readonly ranges: readonly TimeRange[];
   readonly gap: string | undefined;
@@ -46,10 +48,6 @@ export function agesOf({ state, verified }: BackupNews, clock: number): BackupAg
   };
 }
 
-export function ago(age: Milliseconds | undefined): string {
-  return age === undefined ? 'never' : `${formatAge(age, 'd')} ago`;
-}
-
 /** The times are RFC 3339 timestamps. */
 export interface BackupPicture {
   readonly location: string;
@@ -67,7 +65,7 @@ export interface BackupPicture {
 
 export interface BackupStanding {
   readonly problems: readonly Finding[];
-  readonly notes: readonly string[];
+  readonly notes: readonly Finding[];
   /** Undefined while backups are off. */
   readonly picture: BackupPicture | undefined;
 }
@@ -78,14 +76,11 @@ export function backupStanding(
   now: number,
 ): BackupStanding {
   const { spec, reports } = known;
-  const kept =
-    spec?.restored &&
-    `${spec.restored.keeper} keeps the data from before the restore. To delete it, run: pgcm restore --discard`;
-  const notes = kept === undefined ? [] : [kept];
+  const kept = spec?.restored && unprefixed(ofBackups('data-kept-from-restore', spec.restored.keeper));
   if (spec?.backup?.isOn !== true) {
     const isNative = reports.length > 0 && reports.every(({ obeys }) => obeys);
-    const none = isNative ? ['pgcm makes no backups. To begin, see: pgcm backup --help'] : [];
-    return { problems: [], notes: [...none, ...notes], picture: undefined };
+    const notes = notesOf(isNative ? ofBackups('backups-are-off', []) : undefined, kept);
+    return { problems: [], notes, picture: undefined };
   }
   const news = newsOf(known);
   const backups = news.state?.backups ?? [];
@@ -109,37 +104,29 @@ export function backupStanding(
     ),
   };
   const clocks =
-    primaryTime &&
-    `the clock of this host is behind that of the primary, which shows ${primaryTime}. On both, run: timedatectl`;
+    primaryTime === undefined ? undefined : ofBackups('clock-behind-primary', [], { time: primaryTime });
   const isBackingUp = reports.some(({ job }) => job?.kind === 'backup');
   const present = presentOf(news.state, now);
-  // A primary with an older pgcm leaves this field as it found it.
-  const spared =
-    known.backups?.verified?.last.problem && news.state?.spared !== undefined
-      ? `the backup ${news.state.spared} is the last that has passed a test of a restore. It and all later ones stay until a test passes, so the repository grows`
-      : undefined;
+  const label = known.backups?.verified?.last.problem ? news.state?.spared : undefined;
+  const spared = label === undefined ? undefined : ofBackups('verified-backup-spared', [], { label });
   return {
     problems: [
       ...problemsOf(spec.backup, news, present, isBackingUp),
-      ...forgottenHold(endOfHold(known), news.state?.heldSince, present),
+      ...forgottenHold(lastingHold(known), spec.backup, present - Date.parse(news.state?.heldSince ?? '')),
     ],
-    notes: [...notes, ...[expiryHold(known), spared, clocks].filter((note) => note !== undefined)],
+    notes: notesOf(kept, expiryHold(known), spared, clocks),
     picture,
   };
 }
 
+const notesOf = (...all: readonly (Finding | undefined)[]): readonly Finding[] =>
+  all.flatMap((one) => (one === undefined ? [] : asNotice(one)));
+
 const LONGEST_HOLD: Milliseconds = 7 * DAY;
 
-function forgottenHold(
-  command: string | undefined,
-  since: string | undefined,
-  now: number,
-): readonly Finding[] {
-  const age = since === undefined ? 0 : now - Date.parse(since);
-  if (command === undefined || age < LONGEST_HOLD) return [];
-  const text = `old backups were due to expire ${ago(age)}, but pgcm waits for your decision, and the repository grows`;
-  return [finding('backup', '', text, `run: ${command}`)];
-}
+/** @param age NaN if no backup is due to expire */
+const forgottenHold = (hold: Finding | undefined, { keep }: BackupPolicy, age: Milliseconds): Finding[] =>
+  hold && age >= LONGEST_HOLD ? [ofBackups('expiry-hold-forgotten', [], { age, hold: hold.code, keep })] : [];
 
 /** A backup takes a while, and may have to make way for an operation. */
 const GRACE: Milliseconds = 3_600_000;
@@ -152,24 +139,15 @@ function problemsOf(
 ): BackupStanding['problems'] {
   const { state, verified } = news;
   const { gap } = coverageOf(state);
-  const all = [
-    [
-      state?.problem && `the backup repository has a problem: ${state.problem}`,
-      'remove that cause. If backups are to go on, then run: pgcm backup now',
-    ],
-    [
-      gap && `the WAL archive has a gap at ${gap}, so the present data cannot be restored`,
-      'wait for the backup that pgcm makes now, and see: pgcm backup list',
-    ],
-    [state?.last?.problem && `the last backup has failed: ${state.last.problem}`, 'run: pgcm backup now'],
-    [overdueBackup(policy, state, now, isBackingUp), 'run: pgcm backup now'],
-    [
-      verified?.last.problem && `the last test of a restore has failed: ${verified.last.problem}`,
-      'run: pgcm backup verify',
-    ],
-    [overdueVerification(policy, news, now), 'run: pgcm backup verify'],
-  ] as const;
-  return all.flatMap(([text, wayOut]) => (text ? finding('backup', '', text, wayOut) : []));
+  return [
+    state?.problem && ofBackups('backup-repository-fails', [], { error: foreign(state.problem) }),
+    gap && ofBackups('archive-has-gap', [], { gap }),
+    state?.last?.problem && ofBackups('last-backup-failed', [], { error: foreign(state.last.problem) }),
+    overdueBackup(policy, state, now, isBackingUp),
+    verified?.last.problem &&
+      ofBackups('last-verification-failed', [], { error: foreign(verified.last.problem) }),
+    overdueVerification(policy, news, now),
+  ].flatMap((one) => one || []);
 }
 
 function overdueBackup(
@@ -177,34 +155,38 @@ function overdueBackup(
   state: BackupState | undefined,
   now: number,
   isBackingUp: boolean,
-): string {
+): Finding | undefined {
   const newest = state?.backups.at(-1);
   if (newest !== undefined) return overdue('backup', newest.endedAt, every, now);
   // After a major upgrade, the last good backup is one of the former system.
   const starts = [onSince, fullAfter, state?.last?.problem === '' ? state.last.at : undefined];
   const isEarly = starts.some((start) => isWithin(start, isBackingUp ? 2 * every : 0, now));
-  return isEarly ? '' : 'there is no backup yet, and the first one is overdue';
+  return isEarly ? undefined : ofBackups('first-backup-overdue', []);
 }
 
 function overdueVerification(
   { verifyEvery }: BackupPolicy,
   { state, verified }: BackupNews,
   now: number,
-): string {
-  if (verifyEvery === 0) return '';
+): Finding | undefined {
+  if (verifyEvery === 0) return undefined;
   if (verified?.lastGood !== undefined)
-    return overdue('verified restore', verified.lastGood.at, verifyEvery, now);
+    return overdue('verification', verified.lastGood.at, verifyEvery, now);
   const start = state?.firstBackupAt ?? state?.backups[0]?.endedAt;
   return start === undefined || isWithin(start, verifyEvery, now)
-    ? ''
-    : 'no restore has been verified yet, and the first test is overdue';
+    ? undefined
+    : ofBackups('first-verification-overdue', []);
 }
 
-function overdue(what: string, time: string, every: Milliseconds, now: number): string {
-  if (isWithin(time, 2 * every, now)) return '';
-  return isFuture(time, now)
-    ? `the last ${what} is dated ${time}, in the future. A clock is or was wrong, so its age is unknown`
-    : `the last ${what} is from ${ago(now - Date.parse(time))}`;
+function overdue(
+  what: 'backup' | 'verification',
+  time: string,
+  every: Milliseconds,
+  now: number,
+): Finding | undefined {
+  if (isWithin(time, 2 * every, now)) return undefined;
+  const age = now - Date.parse(time);
+  return ofBackups(`${what}-overdue`, [], { time, age, isFuture: isFuture(time, now) });
 }
 
 /** An unknown age counts as too high. */

@@ -143,7 +143,7 @@ export interface Job {
   readonly kind: (typeof jobKinds)[number] | 'unknown';
   readonly step: string;
   readonly percent: number;
-  /** See `StepProgress`. Absent in the reports of earlier releases. */
+  /** See `StepProgress`. */
   readonly detail?: string | undefined;
   /** The id of the request that a backup or verification answers, or '' if it was due. */
   readonly request?: string | undefined;

@@ -1,4 +1,6 @@
 import type { MemberReport } from '../cluster/coordination.js';
+import { outdated } from '../problems/findings/hosts.js';
+import type { Problem } from '../problems/problem.js';
 import type { ReplayBlocker } from '../replication/replay-blockers.js';
 import type { SessionUse } from '../routing/session-use.js';
 import type { Milliseconds } from '../time.js';
@@ -44,7 +46,6 @@ export interface ServerCheckup {
   /** Undefined if this server does not archive. */
   readonly archive: ArchiveQueue | undefined;
   readonly slots: readonly Slot[];
-  /** Undefined if the member runs an older version. */
   readonly connections: ConnectionSlots | undefined;
   /** The views and functions that pgcm's role may not use. */
   readonly denied: readonly string[];
@@ -58,7 +59,6 @@ export interface ServerCheckup {
   readonly blockers: readonly LockBlocker[];
   /** The likeliest first. */
   readonly replayBlockers: readonly ReplayBlocker[];
-  /** Empty if the member runs an older version. */
   readonly idAges: readonly IdAge[];
   /** The oldest first. Lasting slots are in `slots`. */
   readonly horizonHolders: readonly HorizonHolder[];
@@ -247,13 +247,12 @@ export interface EtcdAlarms {
 export function whyOutdated(
   { state, streams }: Pick<MemberReport, 'state' | 'streams'>,
   { inRecovery, receiving }: { readonly inRecovery: boolean; readonly receiving: boolean },
-): string | undefined {
+): Problem | undefined {
   // PostgreSQL still answers queries in these states, so its answer contradicts nothing.
   if (state === 'hanging' || state === 'giving-up' || state === 'foreign') return undefined;
   const role = inRecovery ? 'standby' : 'primary';
-  if (state !== role) return `it says ${state}, but PostgreSQL runs as a ${role}`;
-  if (!inRecovery || streams === receiving) return undefined;
-  return streams
-    ? 'it says that this standby receives WAL, but it does not'
-    : 'it says that this standby receives no WAL, but it does';
+  if (state !== role) return outdated('report-has-other-role', [], { state, role });
+  return inRecovery && streams !== receiving
+    ? outdated('report-has-other-stream', [], { streams })
+    : undefined;
 }

@@ -1,4 +1,6 @@
-import { finding, notice, type Finding } from './finding.js';
+import { asNotice, type Finding } from './finding.js';
+import { ofWork } from '../problems/findings/operations.js';
+import { foreign } from '../problems/problem.js';
 
 /** The secret part of `pgcm notify setup`. */
 export interface Receivers {
@@ -44,26 +46,12 @@ export interface NotifyStore {
   change(id: string, change: (state: NotifyState) => NotifyState, signal: AbortSignal): Promise<void>;
 }
 
-const OFF_SINCE_RESTORE = notice(
-  'notify-off',
-  '',
-  'notifications are off, because this cluster was restored from backups',
-  'run: pgcm notify setup URL. To do without them, run: pgcm notify off',
-);
-
 export function notifyFindings(state: NotifyReading | undefined, isUndecided = false): readonly Finding[] {
-  if (state === undefined) return isUndecided ? [OFF_SINCE_RESTORE] : [];
+  if (state === undefined) return isUndecided ? [ofWork('notify-off-since-restore', [])] : [];
   const { failure, heartbeatFailure, senders } = state;
-  const [kind, test] = ['notify-failing', 'check the receiver, and run there: pgcm notify test'] as const;
   return [
-    failure !== '' && finding(kind, '', `notifications do not arrive: ${failure}`, test),
-    heartbeatFailure !== '' && notice(kind, '', `the heartbeat does not arrive: ${heartbeatFailure}`, test),
-    senders.length === 0 &&
-      notice(
-        kind,
-        '',
-        'no host sends notifications yet',
-        'that is normal for some seconds after the setup; if it lasts, update pgcm, and see the log of pgcm supervise',
-      ),
+    failure !== '' && ofWork('webhook-fails', [], { error: foreign(failure) }),
+    heartbeatFailure !== '' && asNotice(ofWork('heartbeat-fails', [], { error: foreign(heartbeatFailure) })),
+    senders.length === 0 && asNotice(ofWork('notify-without-sender', [])),
   ].filter((one) => one !== false);
 }

@@ -32,21 +32,29 @@ export const rehearsalParts = [
   'etcd-link',
 ] as const;
 
+/** What decides the advice for a failed login. `closed`: by pg_hba.conf, NOLOGIN or ALLOW_CONNECTIONS. */
+export const failureCauses = ['password', 'no-connect', 'closed', 'lost-memory', 'damaged'] as const;
+
+export type FailureCause = (typeof failureCauses)[number] | 'unknown';
+
 export interface Failure {
   readonly part: (typeof rehearsalParts)[number] | 'unknown';
   /** The member that would not work as the primary. Empty if it makes no difference which member is promoted. */
   readonly member: string;
   /** What was tried, such as the name of a database. May be empty. */
   readonly about: string;
+  /** The error. It is only shown. */
   readonly why: string;
+  readonly cause?: FailureCause | undefined;
+  /** The name of a missing library, collation or file. */
+  readonly lacks?: string | undefined;
 }
 
 /** Whether the same thing has failed, perhaps on another member. */
 export function isSameFailure(one: Failure, other: Failure): boolean {
   // A host lacks a file for all its databases, also for those that it has not tried yet.
-  if (one.part === 'library') return other.part === 'library' && one.why === other.why;
-  const isByText = one.part === 'database' && one.about === '';
-  return one.part === other.part && one.about === other.about && (!isByText || one.why === other.why);
+  const isSamePlace = one.part === 'library' || one.about === other.about;
+  return one.part === other.part && isSamePlace && one.lacks === other.lacks;
 }
 
 /** The most failures that one host reports. */
@@ -80,7 +88,11 @@ export type Trial =
       readonly method?: string | undefined;
     }
   /** `refused`: the server has turned this role or database down. `failed`: it cannot be used at all. */
-  | { readonly kind: 'refused' | 'failed' | 'busy'; readonly why: string };
+  | {
+      readonly kind: 'refused' | 'failed' | 'busy';
+      readonly why: string;
+      readonly cause?: FailureCause | undefined;
+    };
 
 /** How a PgBouncer connects to PostgreSQL. The paths are empty if they are not set. */
 export interface ServerTls {
@@ -99,21 +111,27 @@ export interface ClientWay {
   /** Whether PgBouncer has a connection to the primary for this client now. */
   readonly isServed?: boolean;
   /** Set if the primary would turn this client away after its password. Every member has the same catalog. */
-  readonly whyClosed?: string | undefined;
+  readonly whyClosed?: LoginClosure | undefined;
 }
 
 export const describeClient = ({ user, database }: NonNullable<ClientWay['client']>): string =>
   `${user} to the database ${database}`;
 
+export type LoginClosure =
+  | `${'role' | 'database'}-${'is-missing' | 'has-limit-0'}`
+  | `role-${'has-nologin' | 'lacks-connect'}`
+  | 'password-has-expired'
+  | typeof DATABASE_SHUT;
+
 /** The one `whyClosed` that is a failure: the database is out of service for every role, but its pools still use it. */
-export const DATABASE_SHUT = 'the database has ALLOW_CONNECTIONS false';
+export const DATABASE_SHUT = 'database-allows-nobody';
 
 /** What PostgreSQL would do with a login after its password. */
 export interface LoginRule {
   readonly user: string;
   readonly database: string;
   /** Set if it would turn the login away. */
-  readonly whyClosed: string | undefined;
+  readonly whyClosed: LoginClosure | undefined;
   /** Whether the role or the database has a CONNECTION LIMIT. */
   readonly isLimited: boolean;
 }

@@ -1,4 +1,6 @@
-import { finding, type Finding } from '../checks/finding.js';
+import type { Finding } from '../checks/finding.js';
+import { importStage, ofWork } from '../problems/findings/operations.js';
+import { foreign, type Problem } from '../problems/problem.js';
 
 /** `cancelled`: nothing is replicated any more, but the proxies still send clients to the source. */
 export const importStages = ['copying', 'ready', 'cancelled', 'ended'] as const;
@@ -53,7 +55,7 @@ export interface ImportState {
   /** The id of the `ImportAccess`. */
   readonly access: string;
   readonly source: ImportSource;
-  /** Only from release 0.6.0: the members that have logged in with the channel binding of `source`, and those that go on without it. */
+  /** The members that have logged in with the channel binding of `source`, and those that go on without it. */
   readonly boundMembers?: readonly string[] | undefined;
   readonly unboundMembers?: readonly string[] | undefined;
   readonly databases: readonly ImportedDatabase[];
@@ -108,41 +110,24 @@ export function detourOf({ listed, source, databases, side, isRouted }: ImportSt
   };
 }
 
-export function describeImport({ stage, side, source }: ImportState): { text: string; advice: string } {
-  const from = `the import from ${source.host}`;
-  if (stage === 'copying')
-    return {
-      text: `${from} has not copied everything yet`,
-      advice: 'If it has stopped, repeat pgcm import copy, or run: pgcm cancel import',
-    };
-  if (stage === 'cancelled')
-    return {
-      text: `${from} is cancelled, but pgcm still sends clients there`,
-      advice: 'To end that, run: pgcm import detach',
-    };
-  return side === 'source'
-    ? { text: `${from} still sends clients there`, advice: 'Run pgcm import switch, or: pgcm cancel import' }
-    : { text: `${from} has switched to this cluster`, advice: 'When all is well, run: pgcm import finish' };
+function stageOf({ stage, side, source }: ImportState): Problem {
+  const next = side === 'source' ? 'import-awaits-switch' : 'import-awaits-finish';
+  const code =
+    stage === 'copying' ? 'import-still-copies' : stage === 'cancelled' ? 'import-still-attached' : next;
+  return importStage(code, [], { source: source.host });
 }
 
-function bindingWarning(state: ImportState): string {
-  const { source, unboundMembers = [] } = state;
-  if (unboundMembers.length === 0 || !isImporting(state)) return '';
-  const risk = source.authority === '' ? ', so the source is not verified there' : '';
-  return `. Warning: it goes on without channel binding on ${unboundMembers.join(', ')}${risk}. See the source's pg_hba.conf`;
+export function describeImport(state: ImportState): { text: string; advice: string } {
+  const { text, wayOut: advice } = stageOf(state);
+  return { text, advice };
 }
 
 export function importFindings(state: ImportState | undefined): readonly Finding[] {
   if (state === undefined || state.stage === 'ended') return [];
-  const { text, advice } = describeImport(state);
-  const remedy =
-    state.side === 'source'
-      ? 'repeat pgcm import copy, which cures the cause or names it, or run: pgcm cancel import'
-      : 'pgcm import back --dry-run names the cause. See "Repair the way back" in the manual, or run: pgcm import finish';
-  return [
-    finding('operation', '', `${text}${bindingWarning(state)}. ${advice}`),
-    ...(state.trouble === '' || !isImporting(state)
-      ? []
-      : [finding('import-stalled', '', state.trouble, remedy)]),
-  ];
+  const { source, side, trouble, unboundMembers = [] } = state;
+  const unbound = isImporting(state) ? unboundMembers : [];
+  const hasAuthority = source.authority !== '';
+  const note = ofWork('import-under-way', [], { stage: stageOf(state), unbound, hasAuthority });
+  if (trouble === '' || !isImporting(state)) return [note];
+  return [note, ofWork('import-replication-fails', [], { error: foreign(trouble), side })];
 }

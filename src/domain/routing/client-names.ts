@@ -1,4 +1,6 @@
 import { HOST_ROLE } from '../cluster/host-logins.js';
+import type { Finding } from '../checks/finding.js';
+import { ofEndpoints } from '../problems/findings/endpoints.js';
 
 /** Which roles and databases clients cannot use through PgBouncer, because of their names. */
 
@@ -48,23 +50,7 @@ function isInList(name: string, list: string): boolean {
   return plain(list).includes(plain(name));
 }
 
-/** What is wrong, and what to do. Renaming a role keeps its SCRAM password. */
-export function describeShutOut({ name, why }: ShutOut): { readonly text: string; readonly wayOut: string } {
-  const quoted = `"${name.replaceAll('"', '""')}"`;
-  const kind = why === 'console-database' ? 'database' : 'role';
-  const rename = `ALTER ${kind.toUpperCase()} ${quoted} RENAME TO NEW_NAME`;
-  const reasons: Readonly<Record<ShutOut['why'], string>> = {
-    'console-user': "its password would open PgBouncer's console (admin_users)",
-    'own-prefix': 'names that begin with pgcm are reserved',
-    'too-long': 'its name or its password hash is too long for PgBouncer',
-    'console-database': "that name leads to PgBouncer's console",
-    other: 'the proxy has left it out',
-  };
-  return {
-    text: `the ${kind} ${quoted} cannot be used through PgBouncer, because ${reasons[why]}`,
-    wayOut: `if clients need it, ${why === 'too-long' ? 'set its password again, or ' : ''}run: ${rename}`,
-  };
-}
+export const describeShutOut = (one: ShutOut): Finding => ofEndpoints('name-shut-out', [], one);
 
 /** SQL for the roles and databases with a name that pgcm or PgBouncer has reserved. It needs no privileges. */
 export const RESERVED_NAMES = `

@@ -22,6 +22,10 @@ interface KnownClient {
   readonly refusals: readonly Failure[];
 }
 
+type Fault = Pick<Failure, 'why' | 'cause'>;
+
+const faultIn = ({ why, cause }: Fault): Fault => ({ why, cause });
+
 const keyOf = ({ port, client }: ClientWay): string => JSON.stringify([port, client]);
 
 /** A way without a client only tries the connection, as every client on that port does. */
@@ -119,26 +123,24 @@ export class ClientTrials {
     { name: member, address }: TrialTarget,
     ways: readonly ClientWay[],
     signal: AbortSignal,
-  ): Promise<{ readonly knocks: readonly Trial[]; readonly failure?: Failure }> {
+  ): Promise<{ readonly knocks: readonly Trial[]; readonly failure?: Failure | undefined }> {
     const trials = this.#trials;
     const knocks: Trial[] = [];
-    const whyFails = async (key: string, attempt: () => Promise<Trial>): Promise<string | undefined> => {
+    const whyFails = async (key: string, attempt: () => Promise<Trial>): Promise<Fault | undefined> => {
       const trial = await this.#evidence.of(`${address} ${key}`, attempt, monotonic(), signal);
-      return trial.kind === 'failed' ? trial.why : undefined;
+      return trial.kind === 'failed' ? faultIn(trial) : undefined;
     };
     for (const [at, way] of ways.entries()) {
       const why = await whyFails(
         `${way.port}`,
         async () => (knocks[at] = await trials.knock(address, way, signal)),
       );
-      if (why !== undefined) return { knocks, failure: { part: 'clients', member, about: '', why } };
+      if (why !== undefined) return { knocks, failure: { part: 'clients', member, about: '', ...why } };
       if (knocks[at]?.kind === 'busy') break;
     }
     const { login } = trials;
     const why = login && (await whyFails('login', () => login(address, signal)));
-    return why === undefined
-      ? { knocks }
-      : { knocks, failure: { part: 'clients', member, about: 'probe-user', why } };
+    return { knocks, failure: why && { part: 'clients', member, about: 'probe-user', ...why } };
   }
 
   /** @param knocks one for each target */
@@ -153,7 +155,7 @@ export class ClientTrials {
     const about = describeClient(way.client ?? { user: '', database: '' });
     const refusals = targets.flatMap(({ name: member }, at): readonly Failure[] => {
       const knock = knocks[at];
-      if (knock?.kind === 'refused') return [{ part: 'clients', member, about, why: knock.why }];
+      if (knock?.kind === 'refused') return [{ part: 'clients', member, about, ...faultIn(knock) }];
       if (knock?.kind !== 'passed') return before?.refusals.filter((one) => one.member === member) ?? [];
       // PgBouncer may have only the secret for the primary's method.
       if (!isAdmitted || knock.method === undefined || knock.method === atPrimary.method) return [];

@@ -13,6 +13,7 @@ import {
   type ProxyRehearsal,
   type ProxyTrials,
 } from '../../domain/checks/rehearsal.js';
+import { closedLogin } from '../../domain/problems/findings/rehearsal.js';
 import type { RouteView } from '../../domain/routing/route-view.js';
 import { shortestLimits } from '../../domain/routing/wait-limits.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -56,8 +57,10 @@ function closedButServed(ways: readonly ClientWay[]): readonly Pick<Failure, 'ab
   const found = ways.flatMap(({ client, isServed, whyClosed: why }) =>
     client && isServed === true && why !== undefined ? [[describeClient(client), why] as const] : [],
   );
-  return [...new Map(found)].map(([about, why]) => ({ about, why }));
+  return [...new Map(found)].map(([about, why]) => ({ about, why: closedLogin(why, []).text }));
 }
+
+const isShut = ({ whyClosed }: ClientWay): boolean => whyClosed === DATABASE_SHUT;
 
 /** The proxy's share of the rehearsal: regularly, and when a switchover asks, it tries every member that is up. */
 export class ProxyRehearser implements Service {
@@ -142,12 +145,13 @@ export class ProxyRehearser implements Service {
             ? []
             : this.#clients.run(targets, ways, clients, signal);
         const found = await Promise.all([trials.own(primary, ways, signal), tryMembers()]);
-        const closed = closedButServed(ways);
-        const shut = closed.flatMap((one): readonly Failure[] =>
-          one.why === DATABASE_SHUT ? [{ part: 'pool', member: '', ...one }] : [],
-        );
+        const shut = closedButServed(ways.filter(isShut)).map((one): Failure => ({
+          part: 'pool',
+          member: '',
+          ...one,
+        }));
         failures = [...found.flat(), ...shut].slice(0, MOST_FAILURES);
-        closedLogins = closed.filter(({ why }) => why !== DATABASE_SHUT).slice(0, MOST_CLOSED_LOGINS);
+        closedLogins = closedButServed(ways.filter((way) => !isShut(way))).slice(0, MOST_CLOSED_LOGINS);
         waitLimits = shortestLimits((await trials.waitLimits?.(signal)) ?? []);
         if (answers !== before.answers) this.#answeredAt = monotonic();
       }

@@ -1,0 +1,59 @@
+import type { ConfigError, RemoteLogin } from '../../checks/checkup.js';
+import { findings } from '../catalogue.js';
+import { adviceForReadOnly } from '../members/findings.js';
+import type { ForeignText } from '../problem.js';
+import { RELOAD, RESTART_PENDING, some, type Names } from './phrases.js';
+
+/** The members, by their value. `undefined` stands for the default. */
+export type MembersByValue = readonly (readonly [value: string | undefined, members: Names])[];
+
+/** Such as `8MB on pg01; 4MB on pg02, pg03`. */
+const spread = (groups: MembersByValue): string =>
+  groups.map(([value = 'the default', members]) => `${value || "''"} on ${members.join(', ')}`).join('; ');
+
+const consequences = {
+  reload: 'PostgreSQL ignores every reload, and would not start again',
+  start: 'PostgreSQL would not start again',
+  serving: 'After its next start, other hosts could not connect to PostgreSQL',
+  none: 'PostgreSQL ignores this file',
+} as const;
+
+const describeLogin = ({ user, database, address }: RemoteLogin): string =>
+  `${user} from ${address} ${database === '' ? 'for replication' : `to the database ${database}`}`;
+
+const SET_ONE_VALUE = `unless this is intended, set one value on all members, and run there: ${RELOAD}`;
+const MOST_PLACES = 10;
+
+/** The configuration of a member, and how it differs from that of the others. */
+// prettier-ignore
+export const configuration = findings({
+  'config-error': { 'config-file-error': (v: Omit<ConfigError, 'message'> & { error: ForeignText }) => [`error in ${v.file || 'the configuration'}${v.line > 0 ? `, line ${v.line}` : ''}: ${v.error.text}. ${consequences[v.prevents]}`,
+    `correct the file, then run there: ${RELOAD}`] },
+  'read-only': { 'standby-read-only': (v: { isInSpec: boolean }) => ['as the primary, this member would refuse writes, because default_transaction_read_only is on',
+    adviceForReadOnly(v.isInSpec)] },
+  'pending-restart': {
+    'setting-needs-restart': (v: { settings: Names; isNative: boolean; runsPostgres: boolean }) => [`PostgreSQL must be restarted to use the new value of ${v.settings.join(', ')}`,
+      v.isNative ? RESTART_PENDING
+        : `on the primary, first run: pgcm failover; to restart a standby, ${v.runsPostgres ? 'stop it with pg_ctl stop, and it is started again' : 'use the cluster manager'}`],
+    'shared-buffers-reduced': (v: { isNative: boolean }) => ['shared_buffers was too large for the memory of this host, so pgcm has started PostgreSQL with less',
+      v.isNative ? RESTART_PENDING : 'add memory, or lower the value, as pgcm config tune does. Then restart this member'],
+    'setting-held-for-standby': (v: { settings: Names; isNative: boolean }) => [`the configured value of ${v.settings.join(', ')} is not in effect yet: pgcm has started PostgreSQL with the value that a standby needs`,
+      v.isNative ? RESTART_PENDING : 'see docs/settings.md'],
+  },
+  'huge-pages': { 'huge-pages-missing': (v: { pages: number }) => ['PostgreSQL has large buffers but no huge pages, so its processes exit slowly, and a switchover pauses longer',
+    `put vm.nr_hugepages = ${v.pages} into /etc/sysctl.d/60-postgresql.conf, and reboot this host. See "Huge pages" in docs/settings.md`] },
+  'builds-differ': { 'pgcm-builds-differ': (v: { groups: MembersByValue }) => [`the members run different builds of pgcm: ${spread(v.groups)}`,
+    'finish the upgrade; to see what is installed, run on each host: pgcm version'] },
+  'settings-differ': {
+    'option-differs': (v: { name: string; groups: MembersByValue }) => [`pgcm's option ${v.name} differs: ${spread(v.groups)}`,
+      "set one value in pgcm's configuration on all members, and run there: systemctl restart pgcm-supervise"],
+    'setting-differs': (v: { name: string; groups: MembersByValue }) => [`the setting ${v.name} differs: ${spread(v.groups)}`, SET_ONE_VALUE],
+    'more-settings-differ': (v: { names: Names }) => [`these settings differ, too: ${v.names.join(', ')}`, SET_ONE_VALUE],
+  },
+  'weak-commit': { 'synchronous-commit-weak': ({ places }: { places: Names }) => [`synchronous_commit is ${some(places, MOST_PLACES, ', and in')}${places.length > MOST_PLACES ? ' places' : ''}: a failover can lose such commits`,
+    'unless this is intended, set it to on with ALTER SYSTEM, ALTER ROLE or ALTER DATABASE'] },
+  'hba-differs': { 'hba-file-differs': (v: { primary: string }) => [`pg_hba.conf differs from that of the primary ${v.primary}`,
+    `unless this is intended, compare the file with that of ${v.primary}, then run there: ${RELOAD}`] },
+  'hba-refuses': { 'hba-would-refuse': (v: { primary: string; logins: readonly RemoteLogin[] }) => [`as the primary, this member would refuse these logins because of its pg_hba.conf: ${some(v.logins.map(describeLogin), 3, ', and')}`,
+    `compare the file with that of ${v.primary}, then run there: ${RELOAD}`] },
+});

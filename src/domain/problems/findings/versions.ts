@@ -1,0 +1,160 @@
+import { findings } from '../catalogue.js';
+import type { Words } from '../word.js';
+
+/**
+ * How the setup treats a bad version. `refused-if-new` is only a warning for a cluster that exists, because
+ * that must be able to replace a host. A `note` is for a bug that only some configurations meet, so it raises no alert.
+ */
+export type VersionSeverity = 'refused' | 'refused-if-new' | 'warning' | 'note';
+
+/** The versions from `from` up to, but without, `fixed`. */
+export interface BadVersions {
+  readonly from?: string;
+  readonly fixed: string;
+  /** Continues "This version ...". */
+  readonly why: string;
+  /** If set, they are bad only with this major version of PostgreSQL, or a later one. */
+  readonly postgres?: string;
+  readonly severity: VersionSeverity;
+  /** Replaces the sentence in `howToUpdate`. */
+  readonly update?: string;
+}
+
+export interface ProgramRow {
+  readonly name: string;
+  /** `3.5` stands for each 3.5.x. */
+  readonly tested: readonly string[];
+  /** The exact releases that have run, if those of one series differ in ways that matter. The manual names these. */
+  readonly releases?: readonly string[];
+  /** The first match counts, so the most severe come first. */
+  readonly bad: readonly BadVersions[];
+}
+
+export const programKeys = ['postgres', 'pgbouncer', 'etcd', 'pgbackrest'] as const;
+
+export type ProgramKey = (typeof programKeys)[number];
+
+const SWITCH_ETCD =
+  'In a running cluster, then run on each such host: pgcm update-setup. Finally, run once: pgcm restart --pending';
+
+const backsUp = (postgres: string, fixed: string, severity: VersionSeverity): BadVersions => ({
+  fixed,
+  postgres,
+  severity,
+  why: `cannot back up PostgreSQL ${postgres} or later`,
+});
+
+/** Until the checkpointer has first read synchronous_standby_names, a commit waits for no standby and at no barrier. */
+const skipsStandby = (major: number, minor: number): BadVersions => ({
+  from: `${major}.0`,
+  fixed: `${major}.${minor}`,
+  severity: 'refused',
+  why: 'has a bug that can lose commits just after a start',
+  update: `Run: apt update && apt install postgresql-${major}`,
+});
+
+/** GHSA-q8m4-xhhv-38mg, GHSA-rfx7-8w68-q57q and GHSA-x35m-3gp4-4fh5. Debian 12 and 13 have patched none of them. */
+const bypassed = (range: Pick<BadVersions, 'from' | 'fixed'>): BadVersions => ({
+  ...range,
+  severity: 'refused-if-new',
+  why: 'has known bypasses of its access control',
+});
+
+/** GHSA-xg4h-6gfc-h4m8. An application host may read all other keys anyway. */
+const watchesTooMuch = (from: string, fixed: string): BadVersions => ({
+  from,
+  fixed,
+  severity: 'note',
+  why: 'lets an application host watch the keys with the encrypted secrets',
+  update: `pgcm's package has it once Debian unstable does. Or install etcd's own release as /usr/local/bin/etcd. ${SWITCH_ETCD}`,
+});
+
+/** For the setup, `pgcm status` and docs/install.md. test/acceptance/newest.test.ts tries the newest of each. */
+export const versionTable: Readonly<Record<ProgramKey, ProgramRow>> = {
+  postgres: {
+    name: 'PostgreSQL',
+    tested: ['14', '15', '16', '17', '18', '19'],
+    bad: [skipsStandby(14, 18), skipsStandby(15, 13), skipsStandby(16, 9), skipsStandby(17, 5)],
+  },
+  pgbouncer: {
+    name: 'PgBouncer',
+    tested: ['1.18', '1.24', '1.26'],
+    bad: [
+      { fixed: '1.17', why: 'cannot spread readers over several standbys', severity: 'refused' },
+      {
+        from: '1.25.1',
+        fixed: '1.26',
+        why: 'can lock a role out after one wrong password',
+        severity: 'refused-if-new',
+      },
+    ],
+  },
+  etcd: {
+    name: 'etcd',
+    tested: ['3.4', '3.5'],
+    releases: ['3.4.23', '3.5.16', '3.5.30'],
+    bad: [
+      { fixed: '3.4', why: 'cannot add a member without risking its majority', severity: 'refused' },
+      { from: '3.5.0', fixed: '3.5.3', why: 'can lose writes in a crash', severity: 'refused' },
+      bypassed({ fixed: '3.5.30' }),
+      bypassed({ from: '3.6.0', fixed: '3.6.11' }),
+      watchesTooMuch('3.5.30', '3.5.33'),
+      watchesTooMuch('3.6.11', '3.6.14'),
+      watchesTooMuch('3.7.0', '3.7.1'),
+    ],
+  },
+  pgbackrest: {
+    name: 'pgBackRest',
+    tested: ['2.45', '2.55', '2.60'],
+    bad: [
+      backsUp('18', '2.55', 'refused'),
+      backsUp('17', '2.52', 'refused'),
+      backsUp('16', '2.46', 'refused'),
+      { fixed: '2.41', why: 'cannot back up PostgreSQL as pgcm needs it', severity: 'refused' },
+      backsUp('19', '2.59', 'warning'),
+      { from: '2.58', fixed: '2.59.1', why: 'can hang in an upload to S3, GCS or Azure', severity: 'note' },
+      {
+        from: '2.50',
+        fixed: '2.51',
+        why: 'can fail in a delta restore of a backup with repo1-block',
+        severity: 'note',
+      },
+    ],
+  },
+};
+
+/** The package postgresql-common has this script, which adds the PostgreSQL project's apt repository. */
+const ADD_REPOSITORY = '/usr/share/postgresql-common/pgdg/apt.postgresql.org.sh';
+
+/** Follows the advice to install a certain major version. Each release of Debian or Ubuntu has only one. */
+export const IF_APT_LACKS_POSTGRES = `If apt does not find that version, first run: ${ADD_REPOSITORY}`;
+
+/** For each program, a sentence with the command that gets a later version than the host's distribution has. */
+export const howToUpdate: Readonly<Record<ProgramKey, string>> = {
+  postgres: `Run: ${ADD_REPOSITORY} && apt install postgresql`,
+  pgbouncer:
+    'Copy dist/pgbouncer-newest_*.deb from `npm run package` to the host as pgbouncer.deb, and run: ' +
+    'apt install pgbouncer --with-source ./pgbouncer.deb -o Dpkg::Options::=--force-confold. ' +
+    `On Debian 12 or Ubuntu 22.04, first run: ${ADD_REPOSITORY}`,
+  etcd: `Build pgcm's package with access to a Debian mirror, so that it contains etcd, and run: apt install ./pgcm.deb. ${SWITCH_ETCD}`,
+  pgbackrest: `Run: ${ADD_REPOSITORY} && apt install pgbackrest`,
+};
+
+type Installed = { program: ProgramKey; version: string };
+
+function knownBug({ program, version, fixed }: Installed & { fixed: string }): Words {
+  const { name, bad } = versionTable[program];
+  const { why, severity, update = howToUpdate[program] } = bad.find((one) => one.fixed === fixed) ?? {};
+  const mayRemove = program === 'pgbackrest' && severity !== 'note';
+  const orElse = mayRemove ? '. Or remove it if pgcm is to make no backups' : '';
+  return [`${name} ${version} ${why}`, `install ${name} ${fixed} or later. ${update}${orElse}`];
+}
+
+// prettier-ignore
+export const ofVersions = findings({
+  'bad-version': { 'version-has-bug': knownBug },
+  'untested-version': {
+    'version-has-rare-bug': knownBug,
+    'version-not-tested': ({ program, version }: Installed) => [`pgcm is not tested with ${versionTable[program].name} ${version}, only with ${versionTable[program].tested.join(', ')}`],
+  },
+});

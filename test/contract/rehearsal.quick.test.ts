@@ -8,6 +8,7 @@ import { withConnection } from '../../src/adapters/postgres/client/connection.js
 import { readLoginRules } from '../../src/adapters/postgres/rehearsal/login-rules.js';
 import { Knocker } from '../../src/adapters/postgres/rehearsal/knock.js';
 import { LocalTrials } from '../../src/adapters/postgres/rehearsal/local.js';
+import { trialOf } from '../../src/adapters/postgres/rehearsal/trial.js';
 import { tryReplication } from '../../src/adapters/postgres/rehearsal/replication.js';
 import { PostgresConfigurator } from '../../src/adapters/postgres/settings/configurator.js';
 import { eventually } from '../support/eventually.js';
@@ -205,7 +206,7 @@ describe('a new replication connection', () => {
   it('fails with a wrong password, a rule against it, or a closed port', async () => {
     assert.match(
       await why({ ...primary.options, standbyConninfo: 'password=old' }),
-      /failed.*password authentication/,
+      /failed.*password authentication.*"cause":"password"/,
     );
     await withRule(standby, 'host replication all all reject', async () =>
       assert.match(await why(), /failed.*pg_hba.conf rejects replication/),
@@ -256,8 +257,34 @@ describe('the way of the clients', () => {
 
   it('finds a rule against one role', () =>
     withRule(standby, 'host all app all reject', async () =>
-      assert.match(await knock('prefer'), /^refused pg_hba.conf rejects connection/),
+      assert.match(await knock('prefer'), /^refused pg_hba.conf rejects connection.* closed$/),
     ));
+
+  it('names the cause of a failed login', async () => {
+    await primary.ask('CREATE DATABASE causes');
+    await primary.ask("CREATE ROLE caused LOGIN PASSWORD 'right'");
+    const causeOf = async (password = 'right'): Promise<unknown> => {
+      const login = {
+        ...primary.options.local,
+        socketDir: '127.0.0.1',
+        user: 'caused',
+        database: 'causes',
+        password,
+      };
+      const trial = await withConnection(login, 5_000, never, () => Promise.resolve({})).catch(trialOf);
+      return 'cause' in trial && trial.cause;
+    };
+    assert.equal(await causeOf('wrong'), 'password');
+    for (const [sql, cause] of [
+      ['REVOKE CONNECT ON DATABASE causes FROM PUBLIC', 'no-connect'],
+      ['ALTER DATABASE causes ALLOW_CONNECTIONS false', 'closed'],
+      ['DROP DATABASE causes', undefined],
+      ['ALTER ROLE caused NOLOGIN', 'closed'],
+    ] as const) {
+      await primary.ask(sql);
+      assert.equal(await causeOf(), cause, sql);
+    }
+  });
 
   it('finds what PostgreSQL checks only after the password', async () => {
     await primary.ask('CREATE DATABASE closed');
@@ -270,17 +297,17 @@ describe('the way of the clients', () => {
     assert.equal(await why(), '');
     // Each of these takes precedence over the one before it.
     for (const [sql, expected] of [
-      ['ALTER DATABASE closed CONNECTION LIMIT 5', /^limited$/],
-      ['REVOKE CONNECT ON DATABASE closed FROM PUBLIC', /privilege CONNECT/],
-      ['ALTER DATABASE closed CONNECTION LIMIT 0', /database has CONNECTION LIMIT 0/],
-      ['ALTER ROLE "a clerk" CONNECTION LIMIT 0', /role has CONNECTION LIMIT 0/],
-      [`ALTER ROLE "a clerk" VALID UNTIL '2020-01-01'`, /expired/],
-      ['ALTER ROLE "a clerk" NOLOGIN', /NOLOGIN/],
-      ['ALTER DATABASE closed ALLOW_CONNECTIONS false', /ALLOW_CONNECTIONS/],
-      ['ALTER ROLE "a clerk" RENAME TO other', /role does not exist/],
+      ['ALTER DATABASE closed CONNECTION LIMIT 5', 'limited'],
+      ['REVOKE CONNECT ON DATABASE closed FROM PUBLIC', 'role-lacks-connect'],
+      ['ALTER DATABASE closed CONNECTION LIMIT 0', 'database-has-limit-0'],
+      ['ALTER ROLE "a clerk" CONNECTION LIMIT 0', 'role-has-limit-0'],
+      [`ALTER ROLE "a clerk" VALID UNTIL '2020-01-01'`, 'password-has-expired'],
+      ['ALTER ROLE "a clerk" NOLOGIN', 'role-has-nologin'],
+      ['ALTER DATABASE closed ALLOW_CONNECTIONS false', 'database-allows-nobody'],
+      ['ALTER ROLE "a clerk" RENAME TO other', 'role-is-missing'],
     ] as const) {
       await primary.ask(sql);
-      assert.match(await why(), expected);
+      assert.equal(await why(), expected);
     }
   });
 

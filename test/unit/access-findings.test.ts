@@ -36,35 +36,29 @@ async function judge(lines: readonly string[], member = 'pg02') {
     statusFindings(facts, () => true),
     switchoverFindings(facts, options, 'own'),
   ].map((all) => all.find(({ kind }) => kind.startsWith('hba-')));
-  return { weights: [status?.weight, switchover?.weight], text: status?.text ?? '' };
+  return {
+    weights: [status?.weight, switchover?.weight],
+    refused: (status?.values['logins'] as RemoteLogin[] | undefined)?.map((one) =>
+      Object.values(one).join(':'),
+    ),
+  };
 }
 
 describe('pg_hba.conf of a standby', () => {
-  const refusing: readonly [string, readonly string[], RegExp][] = [
-    [
-      'a wrong subnet',
-      ['host all all 10.1.0.0/255.255.0.0', replication],
-      /: app from 10.77.0.21 to the database shop$/,
-    ],
-    ['only IPv6', ['host all all ::/::', replication], /app from/],
-    ['another database', ['hostssl other,replication all all', 'local all all'], /app from/],
-    ['a rule that rejects', ['host shop app all reject', clients, replication], /app from/],
-    [
-      'no line for replication',
-      [clients],
-      /replicator from 10.77.0.11 for replication, replicator from 10.77.0.13/,
-    ],
-    [
-      'no line for the old primary',
-      [clients, 'host replication all 10.77.0.12/255.255.255.254'],
-      /: replicator from 10.77.0.11 for replication$/,
-    ],
+  const [app, old, third] = ['app:shop:10.77.0.21', 'replicator::10.77.0.11', 'replicator::10.77.0.13'];
+  const refusing: readonly [string, readonly string[], readonly string[]][] = [
+    ['a wrong subnet', ['host all all 10.1.0.0/255.255.0.0', replication], [app]],
+    ['only IPv6', ['host all all ::/::', replication], [app]],
+    ['another database', ['hostssl other,replication all all', 'local all all'], [app]],
+    ['a rule that rejects', ['host shop app all reject', clients, replication], [app]],
+    ['no line for replication', [clients], [old, third]],
+    ['no line for the old primary', [clients, 'host replication all 10.77.0.12/255.255.255.254'], [old]],
   ];
-  for (const [what, lines, text] of refusing) {
+  for (const [what, lines, refused] of refusing) {
     it(`is a problem if it would refuse present logins: ${what}`, async () => {
       const found = await judge(lines);
       assert.deepEqual(found.weights, ['forbids', 'overridable']);
-      assert.match(found.text, text);
+      assert.deepEqual(found.refused, refused);
     });
   }
 

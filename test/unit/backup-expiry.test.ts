@@ -199,7 +199,10 @@ describe('the last backup that has passed a verification', () => {
     assert.equal(await site.run('D'), 'BbCD');
     site.trusted = { ...site.trusted, primary: 'pg02' };
     assert.equal(await site.verify('fails'), 'BbCD');
-    assert.deepEqual(site.status.notes.map(({ code, values }) => [code, values]), [['verified-backup-spared', { label: 'b' }]]);
+    assert.deepEqual(
+      site.status.notes.map(({ code, values }) => [code, values]),
+      [['verified-backup-spared', { label: 'b' }]],
+    );
     assert.equal(await site.verify('passes'), 'D');
     assert.deepEqual(site.status.notes, []);
     assert.equal(await site.run('E'), 'E');
@@ -233,21 +236,21 @@ describe('the last backup that has passed a verification', () => {
 });
 
 describe('a forgotten hold', () => {
-  for (const [command, spec] of [
-    ['pgcm restore --discard', restore()],
-    ['pgcm upgrade --finish', { upgraded: {} as Upgraded }],
+  for (const [hold, spec] of [
+    ['expiry-held-after-restore', restore()],
+    ['expiry-held-by-upgrade', { upgraded: {} as Upgraded }],
   ] as const)
-    it(`asks for ${command} when it has kept backups for a week`, async () => {
+    it(`reports ${hold} when it has kept backups for a week`, async () => {
       const site = Object.assign(new Site('A'), { spec });
-      const after = async (days: number, added = ''): Promise<readonly string[]> => {
+      const after = async (days: number, added = ''): Promise<readonly unknown[]> => {
         blockFor(days * DAY);
         await site.run(added);
-        return site.status.problems.map(({ kind, wayOut }) => `${kind}, ${wayOut}`);
+        return site.status.problems.map(({ code, values }) => [code, values['hold']]);
       };
       assert.deepEqual([await after(0), await after(30), await after(0, 'B')], [[], [], []]);
       site.former = 1;
       assert.deepEqual(await after(6), []);
-      assert.deepEqual([await after(2), site.labels], [[`backup, run: ${command}`], 'AB']);
+      assert.deepEqual([await after(2), site.labels], [[['expiry-hold-forgotten', hold]], 'AB']);
       Object.assign(site, { spec: {}, former: 0 });
       assert.deepEqual([site.status.problems, await site.run()], [[], 'B']);
       site.spec = spec;

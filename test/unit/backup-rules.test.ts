@@ -19,6 +19,7 @@ import {
   isVerifyDue,
   servedBy,
 } from '../../src/domain/backup/backup-schedule.js';
+import { assertFound } from '../support/found.js';
 import { backupStanding } from '../../src/domain/backup/backup-standing.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
@@ -175,37 +176,43 @@ describe('the status of backups', () => {
   ) => {
     const spec = { ...EMPTY_SPEC, backup: { ...policy, ...more } };
     const known = { reports, spec, backups: { requests: [], state: state && stateWith(state) } };
-    return backupStanding(known, day * DAY)
-      .problems.map(({ text }) => text)
-      .join('; ');
+    return backupStanding(known, day * DAY).problems;
   };
 
   it('has a first backup overdue, even if no primary has ever reported', () => {
-    assert.equal(problems(0.01, { onSince: on(0) }), '');
+    assertFound(problems(0.01, { onSince: on(0) }));
     for (const onSince of [on(0), on(400), undefined])
-      assert.match(problems(0.1, { onSince }), /first one is overdue/);
+      assertFound(problems(0.1, { onSince }), ['first-backup-overdue', []]);
     const busy = [{ name: 'pg01', job: { kind: 'backup', step: '', percent: 1 } } as MemberReport];
-    assert.equal(problems(1, { onSince: on(0) }, {}, busy), '');
-    assert.match(problems(3, { onSince: on(0) }, {}, busy), /first one is overdue/);
+    assertFound(problems(1, { onSince: on(0) }, {}, busy));
+    assertFound(problems(3, { onSince: on(0) }, {}, busy), ['first-backup-overdue', []]);
   });
 
   it('has a first verification overdue, even if the first backup has expired', () => {
     const at = (day: number) =>
       problems(day, { verifyEvery: 7 * DAY }, { backups: [backup(day)], firstBackupAt: on(0) });
-    assert.equal(at(1), '');
-    assert.match(at(8), /first test is overdue/);
+    assertFound(at(1));
+    assertFound(at(8), ['first-verification-overdue', []]);
   });
 
   it('hides no age behind a wrong clock', () => {
-    assert.match(problems(-400, {}, { backups: [backup(0)], writtenAt: on(5) }), /from 5 d ago/);
-    assert.equal(problems(-400, {}, { backups: [backup(5)], writtenAt: on(5) }), '');
-    assert.match(problems(5, {}, { backups: [backup(400)], writtenAt: on(5) }), /in the future/);
+    assertFound(problems(-400, {}, { backups: [backup(0)], writtenAt: on(5) }), [
+      'backup-overdue',
+      [],
+      { age: 5 * DAY, isFuture: false },
+    ]);
+    assertFound(problems(-400, {}, { backups: [backup(5)], writtenAt: on(5) }));
+    assertFound(problems(5, {}, { backups: [backup(400)], writtenAt: on(5) }), [
+      'backup-overdue',
+      [],
+      { isFuture: true },
+    ]);
   });
 
   it('has a gap as a problem, unless an older pgcm has only carried it along', () => {
     const state = { backups: [backup(0)], gap: 'X', writtenAt: on(0) };
-    assert.match(problems(1, {}, { ...state, archivedAt: on(0) }), /has a gap at X/);
-    assert.equal(problems(1, {}, { ...state, archivedAt: on(1) }), '');
+    assertFound(problems(1, {}, { ...state, archivedAt: on(0) }), ['archive-has-gap', [], { gap: 'X' }]);
+    assertFound(problems(1, {}, { ...state, archivedAt: on(1) }));
   });
 });
 

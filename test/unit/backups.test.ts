@@ -66,7 +66,11 @@ describe('the schedule of backups', () => {
     };
     const known = { reports: [], spec: { ...EMPTY_SPEC, backup: policy }, backups: { state, requests: [] } };
     assert.deepEqual(backupStanding(known, 1.5 * DAY).problems, []);
-    assert.match(backupStanding(known, 3.5 * DAY).problems[0]?.text ?? '', /last backup is from 3 d ago/);
+    const [overdue] = backupStanding(known, 3.5 * DAY).problems;
+    assert.deepEqual(
+      [overdue?.code, Math.floor(Number(overdue?.values['age']) / DAY)],
+      ['backup-overdue', 3],
+    );
   });
 });
 

@@ -10,7 +10,7 @@ import { Episodes } from '../../src/notify/episodes.js';
 import { messageOf } from '../../src/notify/message.js';
 import { QueueWatch } from '../../src/proxy/pools/queue-watch.js';
 import { sleep } from '../../src/util/time/deadline.js';
-import { concealed } from '../../src/web/conceal.js';
+import { assertFound } from '../support/found.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { checkupWith } from '../fakes/checkup.js';
 import { healthyFacts, withInspection } from '../fakes/facts.js';
@@ -98,17 +98,19 @@ describe('the finding about clients that wait', () => {
     }));
     return judge(statusFindings(facts).filter(({ kind }) => kind === 'clients-wait'));
   }
-  const said = async (...given: Parameters<typeof verdict>): Promise<string> =>
-    (await verdict(...given)).wrong.join();
+  const finds = async (
+    code: string,
+    values: Record<string, unknown>,
+    ...given: Parameters<typeof verdict>
+  ): Promise<void> => assertFound((await verdict(...given)).findings, [code, ['app01'], values]);
 
-  it('names the oldest blocker of that pool, and how to end it', async () => {
-    const text = await said({}, [
-      blocker({ pid: 9, age: 90_000, waiters: [5] }),
-      blocker(),
-      blocker({ pid: 6, age: 20_000 }),
-    ]);
-    assert.match(concealed(text), /40 clients.*pooled.*pid 7 .*pg01: SELECT pg_terminate_backend\(7\)/);
-  });
+  it('names the oldest blocker of that pool', () =>
+    finds(
+      'pool-locked-by-transaction',
+      { clientsWaiting: 40, endpoint: 'pooled', blocker: { pid: 7, member: 'pg01' } },
+      {},
+      [blocker({ pid: 9, age: 90_000, waiters: [5] }), blocker(), blocker({ pid: 6, age: 20_000 })],
+    ));
 
   it('is a notification, without the statement', async () => {
     const [{ findings }, episodes] = [await verdict({}, [blocker()]), new Episodes()];
@@ -118,36 +120,41 @@ describe('the finding about clients that wait', () => {
       { host: 'pg01', cluster: '' },
       'https://chat.example.com/hooks/x',
     );
-    assert.match(message, /critical\): clients-wait.*pg_terminate_backend\(7\)/);
+    assert.match(message, /critical\): clients-wait/);
+    assert.ok(message.includes(findings[0]?.wayOut ?? assert.fail()));
     assert.doesNotMatch(message, /secret/);
   });
 
-  it('quotes the name of a prepared transaction', async () => {
-    assert.match(await said({}, [blocker({ kind: 'prepared', gid: 'tx-1' })]), /ROLLBACK PREPARED 'tx-1'/);
-    assert.match(
-      await said({}, [blocker({ kind: 'prepared', gid: "a'\n" })]),
-      /PREPARED E'a\\U00000027\\U0000000a'/,
-    );
-  });
+  it('names a prepared transaction', () =>
+    finds('pool-locked-by-prepared', { blocker: { gid: 'tx-1' } }, {}, [
+      blocker({ kind: 'prepared', gid: 'tx-1' }),
+    ]));
 
-  it('looks on the standbys for readers, and never advises to end the replay', async () => {
-    const text = await said({ endpoint: 'read-only' }, [blocker({ kind: 'replay' })], 13_000, 'pg03');
-    assert.match(text, /On pg03, the replay/);
-    assert.doesNotMatch(text, /terminate/);
-  });
+  it('looks on the standbys for readers', () =>
+    finds(
+      'pool-locked-by-replay',
+      { blocker: { member: 'pg03' } },
+      { endpoint: 'read-only' },
+      [blocker({ kind: 'replay' })],
+      13_000,
+      'pg03',
+    ));
 
   it('explains a wait without a lock', async () => {
-    assert.match(await said({}, []), /pg_terminate_backend\(1\)/);
-    assert.match(await said({}, [blocker({ age: 50 })], 100), /enlarge the pool/);
-    assert.match(
-      await said({ endpoint: 'session', servers: 0 }, [blocker()]),
-      /no connection.*log of PgBouncer/,
-    );
+    await finds('pool-occupied', { blocker: { pid: 1 } }, {}, []);
+    await finds('pool-exhausted', { servers: 2 }, {}, [blocker({ age: 50 })], 100);
+    await finds('pool-exhausted', { servers: 0 }, { endpoint: 'session', servers: 0 }, [blocker()]);
   });
 
   it('reports shorter waits only if the pool stands still', async () => {
-    assert.equal(await said({ longestWait: 3_000 }, [], 500), '');
-    assert.match(await said({ longestWait: 3_000 }, []), /pid 1 /);
-    assert.match(await said({ longestWait: 3_000 }, [blocker()], 2_000), /pid 7 /);
+    assertFound((await verdict({ longestWait: 3_000 }, [], 500)).findings);
+    await finds('pool-occupied', { blocker: { pid: 1 } }, { longestWait: 3_000 }, []);
+    await finds(
+      'pool-locked-by-transaction',
+      { blocker: { pid: 7 } },
+      { longestWait: 3_000 },
+      [blocker()],
+      2_000,
+    );
   });
 });

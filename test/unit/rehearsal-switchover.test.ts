@@ -3,6 +3,7 @@ import { beforeEach, describe, it } from 'node:test';
 import { statusFindings } from '../../src/checks/findings/all.js';
 import { pauseFindings } from '../../src/checks/findings/proxies.js';
 import { UNSAVED, type Failure, type ProxyRehearsal } from '../../src/domain/checks/rehearsal.js';
+import { foreign } from '../../src/domain/problems/problem.js';
 import { dryRun } from '../../src/operations/switchover/dry-run.js';
 import { examine } from '../../src/operations/switchover/examine.js';
 import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
@@ -10,6 +11,7 @@ import { switchOverOrBack } from '../../src/operations/switchover/way-back.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { leftovers, never, nothing, sigint } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
+import { assertFound } from '../support/found.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { describeWeighed, type Finding } from '../../src/domain/checks/finding.js';
 
@@ -34,12 +36,21 @@ function stored(failures: readonly Failure[], id = 'app01'): void {
   cluster.proxies.put(proxyOf(id, { repeatsPauses: true, rehearsal: { failures } }));
 }
 
+async function refusals(): Promise<readonly Finding[]> {
+  assert.deepEqual([(await run()).status, cluster.primary], [3, 'pg01']);
+  return (await dryRun(cluster.context(), switchoverSteps, never)).refusals;
+}
+
 describe('the rehearsal before a switchover', () => {
   it('refuses a target that the clients of a proxy cannot reach, although the last regular round passed', async () => {
     cluster.proxyFailures = () => [shutOut('pg02')];
-    const { status, message } = await run();
-    assert.equal(status, 3);
-    assert.match(message, /pg02: the clients of proxy app01 cannot connect to this member: no answer/);
+    assert.equal((await run()).status, 3);
+    stored([shutOut('pg02')]);
+    assertFound((await dryRun(cluster.context(), switchoverSteps, never)).refusals, [
+      'clients-cannot-connect',
+      ['pg02'],
+      { by: ['app01'], error: foreign('no answer') },
+    ]);
     assert.deepEqual(
       [cluster.primary, cluster.deeds.filter((deed) => deed.startsWith('pause'))],
       ['pg01', []],
@@ -49,9 +60,17 @@ describe('the rehearsal before a switchover', () => {
 
   it('does not refuse for a file that the primary lacks too, in whichever database it has noticed that', async () => {
     cluster.nodeFailures = (member) => [
-      { part: 'library', member, about: `db_${member}`, why: 'no postgis' },
+      { part: 'library', member, about: `db_${member}`, why: `${member} has no postgis`, lacks: 'postgis' },
     ];
     assert.equal((await run()).status, 0);
+  });
+
+  it('refuses for a file that only the target lacks', async () => {
+    const lacksOf = (member: string): string => (member === 'pg02' ? 'postgis' : 'vector');
+    cluster.nodeFailures = (member) => [
+      { part: 'library', member, about: 'shop', why: 'missing', lacks: lacksOf(member) },
+    ];
+    assertFound(await refusals(), ['database-lacks-file', ['pg02']]);
   });
 
   it('says so if the target could not rehearse', async () => {
@@ -76,18 +95,19 @@ describe('the rehearsal before a switchover', () => {
 
   it('refuses a target with a database that accepts no login', async () => {
     cluster.nodeFailures = (node) => (node === 'pg02' ? [noLogin(node)] : []);
-    assert.match((await run()).message, /pg02: a login to the database shop fails: no locale/);
-    assert.equal(cluster.primary, 'pg01');
+    assertFound(await refusals(), [
+      'database-login-fails',
+      ['pg02'],
+      { about: ['shop'], error: foreign('no locale') },
+    ]);
   });
 
   it('refuses a target that the old primary could not follow', async () => {
     cluster.nodeFailures = (node) =>
-      node === 'pg01' ? [{ part: 'replication', member: 'pg02', about: '', why: 'wrong password' }] : [];
-    assert.match(
-      (await run()).message,
-      /pg02: pg01 cannot open a new replication connection.*wrong password/,
-    );
-    assert.equal(cluster.primary, 'pg01');
+      node === 'pg01'
+        ? [{ part: 'replication', member: 'pg02', about: '', why: 'no', cause: 'password' }]
+        : [];
+    assertFound(await refusals(), ['replication-login-fails', ['pg02'], { by: ['pg01'], cause: 'password' }]);
   });
 
   it('lets the move happen if the old primary has the same failure, or only the old primary has it', async () => {
@@ -134,7 +154,10 @@ describe('the rehearsal after the move', () => {
     breaksAfterMove([shutOut('pg02')]);
     const { status, message } = await run();
     assert.deepEqual([status, cluster.primary], [5, 'pg01']);
-    assert.match(message, /clients cannot use it: .*proxy app01.*; pgcm has moved the primary back to pg01$/);
+    assert.match(
+      message,
+      /clients cannot use it: verify: pg02: .*; pgcm has moved the primary back to pg01$/,
+    );
     assert.deepEqual(
       cluster.reports.map(({ to, outcome }) => [to?.name, outcome]),
       [
@@ -234,43 +257,57 @@ describe('what can end single clients', () => {
 });
 
 describe('the rehearsal in the status', () => {
-  const found = async (): Promise<readonly string[]> => {
+  const found = async (...weights: readonly Finding['weight'][]): Promise<readonly Finding[]> => {
     const context = cluster.context();
     await examine(context, never, 0);
-    assert.ok(context.facts);
-    return statusFindings(context.facts, () => true).map((finding) => describeWeighed(finding, false));
+    const all = statusFindings(context.facts ?? assert.fail(), () => true);
+    assert.deepEqual(
+      all.map(({ weight }) => weight),
+      weights,
+    );
+    return all;
   };
 
   it('a failure is a problem on the standby that would be promoted, and a note on another', async () => {
-    assert.deepEqual(await found(), []);
+    await found();
     stored([shutOut('pg02'), shutOut('pg03')]);
-    assert.deepEqual(
-      (await found()).map((text) => text.slice(0, 13)),
-      ['forbids: pg02', 'notice: pg03:'],
+    assertFound(
+      await found('forbids', 'notice'),
+      ['clients-cannot-connect', ['pg02']],
+      ['clients-cannot-connect', ['pg03']],
     );
   });
 
-  it('a thousand proxies with the same failure make one finding', async () => {
-    for (let n = 0; n < 1_000; n += 1) stored([shutOut('pg02')], `app${n + 100}`);
-    const [text = '', ...more] = await found();
-    assert.deepEqual(more, []);
-    assert.match(text, /the clients of proxies (app\d+, ){4}app\d+ and 995 more cannot connect/);
+  it('a thousand proxies with the same failure make one finding, in whatever words', async () => {
+    const by = Array.from({ length: 1_000 }, (_, at) => `app${at + 1_000}`);
+    for (const id of by) stored([{ ...shutOut('pg02'), why: `no answer for ${id}` }], id);
+    assertFound(await found('forbids'), ['clients-cannot-connect', ['pg02'], { by }]);
   });
 
-  it('a proxy that could not follow any new primary is a problem', async () => {
-    stored([{ part: 'route', member: '', about: 'ini', why: 'the disk is full' }]);
-    assert.match(
-      String(await found()),
-      /^forbids: proxy app01: .*could not follow a new primary: the disk is full/,
+  it('each cause has its own finding, whatever the words say', async () => {
+    const failure = { ...shutOut('pg02'), about: 'probe-user', why: 'password authentication failed' };
+    stored([failure]);
+    stored([{ ...failure, cause: 'password' }], 'app02');
+    assertFound(
+      await found('forbids', 'forbids'),
+      ['probe-login-fails', ['pg02'], { by: ['app01'], cause: undefined }],
+      ['probe-login-fails', ['pg02'], { by: ['app02'], cause: 'password' }],
     );
+  });
+
+  it('proxies that could not follow any new primary are a problem, and all are among its hosts', async () => {
+    const ids = Array.from({ length: 7 }, (_, at) => `app0${at + 1}`);
+    for (const id of ids) stored([{ part: 'route', member: '', about: 'ini', why: 'the disk is full' }], id);
+    assertFound(await found('forbids'), ['route-cannot-change', ids, { error: foreign('the disk is full') }]);
   });
 
   it('a pool that lives on its old connections is a problem', async () => {
-    stored([{ part: 'pool', member: '', about: 'app to the database shop', why: 'the role has NOLOGIN' }]);
-    assert.match(
-      String(await found()),
-      /^forbids: proxy app01: the login of app .* because the role has NOLOGIN/,
-    );
+    stored([{ part: 'pool', member: '', about: 'app', why: 'closed' }]);
+    assertFound(await found('forbids'), [
+      'pool-cannot-reconnect',
+      ['app01'],
+      { about: ['app'], error: foreign('closed') },
+    ]);
   });
 
   it('a library is a problem only if the primary has it', async () => {
@@ -278,19 +315,21 @@ describe('the rehearsal in the status', () => {
       part: 'library',
       member,
       about: 'shop',
-      why: 'no postgis',
+      why: 'missing',
+      lacks: 'postgis',
     });
     cluster.nodeFailures = (node) => (node === 'pg02' ? [lacks(node)] : []);
-    assert.match(String(await found()), /^forbids: pg02: tables or functions in the database shop fail/);
+    assertFound(await found('forbids'), ['database-lacks-file', ['pg02'], { about: ['shop'] }]);
     cluster.nodeFailures = (node) => [lacks(node)];
-    assert.deepEqual(
-      (await found()).map((text) => text.slice(0, 6)),
-      ['notice', 'notice', 'notice'],
-    );
+    await found('notice', 'notice', 'notice');
   });
 
   it('a member whose rehearsal hangs is not taken for a good one', async () => {
     cluster.nodeFailures = (node) => (node === 'pg02' ? assert.fail('the disk hangs') : []);
-    assert.match(String(await found()), /^forbids: pg02: pgcm could not try whether.*the disk hangs/);
+    assertFound(await found('forbids'), [
+      'rehearsal-unanswered',
+      ['pg02'],
+      { error: foreign('the disk hangs') },
+    ]);
   });
 });

@@ -169,9 +169,9 @@ const LACK_OF_0_6 =
 
 const failure = z.codec(sentFailure, z.custom<Failure>(), {
   decode: ({ cause: sent, lacks: named, ...rest }) => {
-    const cause = failureCauses.find((one) => one === sent);
+    const cause: Failure['cause'] = failureCauses.find((one) => one === sent) ?? 'unknown';
     const lacks = named || LACK_OF_0_6.exec(rest.why)?.slice(1).filter(Boolean).join('/');
-    return { ...rest, ...(cause && { cause }), ...(lacks && { lacks }) };
+    return { ...rest, ...(sent !== '' && { cause }), ...(lacks && { lacks }) };
   },
   encode: (one) => ({ ...one, cause: one.cause ?? '', lacks: one.lacks ?? '' }),
 });

@@ -69,7 +69,7 @@ export interface MemberRehearsal {
 export const MOST_CLOSED_LOGINS = 6;
 
 export interface ProxyRehearsal {
-  readonly failures: readonly Failure[];
+  readonly failures: readonly Omit<Failure, 'lacks'>[];
   /** Some logins that were closed on purpose, and whose pools still have connections. They are no failures. */
   readonly closedLogins?: readonly Pick<Failure, 'about' | 'why'>[] | undefined;
   /** The limits with which this host's PgBouncers would end a waiting client. */

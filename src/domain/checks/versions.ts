@@ -7,7 +7,7 @@ import {
 } from '../problems/findings/versions.js';
 import { describeFinding, type Finding } from './finding.js';
 
-export { howToUpdate, IF_APT_LACKS_POSTGRES, versionTable } from '../problems/findings/versions.js';
+export * from '../problems/findings/versions.js';
 
 /** The programs that a host has and uses. For PostgreSQL, this is the installed release of the cluster's major version, or that alone. */
 export type ProgramVersions = { readonly [key in ProgramKey]?: string | undefined };

@@ -2,10 +2,10 @@ import { findings } from '../catalogue.js';
 import type { Words } from '../word.js';
 
 /**
- * How the setup treats a bad version. `refused-if-new` is only a warning for a cluster that exists, because
+ * How the setup treats a bad version. `refused in a new cluster` is only a warning for a cluster that exists, because
  * that must be able to replace a host. A `note` is for a bug that only some configurations meet, so it raises no alert.
  */
-export type VersionSeverity = 'refused' | 'refused-if-new' | 'warning' | 'note';
+export type VersionSeverity = 'refused' | 'refused in a new cluster' | 'warning' | 'note';
 
 /** The versions from `from` up to, but without, `fixed`. */
 export interface BadVersions {
@@ -56,7 +56,7 @@ const skipsStandby = (major: number, minor: number): BadVersions => ({
 /** GHSA-q8m4-xhhv-38mg, GHSA-rfx7-8w68-q57q and GHSA-x35m-3gp4-4fh5. Debian 12 and 13 have patched none of them. */
 const bypassed = (range: Pick<BadVersions, 'from' | 'fixed'>): BadVersions => ({
   ...range,
-  severity: 'refused-if-new',
+  severity: 'refused in a new cluster',
   why: 'has known bypasses of its access control',
 });
 
@@ -85,7 +85,7 @@ export const versionTable: Readonly<Record<ProgramKey, ProgramRow>> = {
         from: '1.25.1',
         fixed: '1.26',
         why: 'can lock a role out after one wrong password',
-        severity: 'refused-if-new',
+        severity: 'refused in a new cluster',
       },
     ],
   },

@@ -1,0 +1,103 @@
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { describeFailures } from '../../src/checks/findings/rehearsal.js';
+import type { LockBlocker } from '../../src/domain/checks/checkup.js';
+import { describeFinding, type Finding } from '../../src/domain/checks/finding.js';
+import type { Failure, FailureCause } from '../../src/domain/checks/rehearsal.js';
+import { Statement } from '../../src/domain/checks/statements.js';
+import { ofBackups } from '../../src/domain/problems/findings/backups.js';
+import { checkups } from '../../src/domain/problems/findings/checkups.js';
+import { ofEndpoints } from '../../src/domain/problems/findings/endpoints.js';
+import { ofPools } from '../../src/domain/problems/findings/pools.js';
+import { configuration } from '../../src/domain/problems/findings/settings.js';
+import { vacuum } from '../../src/domain/problems/findings/vacuum.js';
+import { slotWith } from '../fakes/checkup.js';
+
+const failed = (part: Failure['part'], about: string, cause?: FailureCause, proxies = 1): Finding => {
+  const failure = {
+    part,
+    member: 'pg02',
+    about,
+    cause,
+    why: 'password authentication failed',
+    isProxy: part === 'clients',
+  };
+  return (
+    describeFailures(Array.from({ length: proxies }, (_, at) => ({ ...failure, by: `host${at}` })))[0] ??
+    assert.fail()
+  );
+};
+
+const queue = {
+  endpoint: 'pooled',
+  user: 'app',
+  database: 'shop',
+  host: 'app01',
+  clientsWaiting: 40,
+  servers: 2,
+  longestWait: 12_000,
+};
+const lockedBy = (kind: LockBlocker['kind'], gid = ''): Finding => {
+  const backend = { pid: 7, user: 'app', database: 'shop', application: '', address: '', member: 'pg01' };
+  const blocker = {
+    ...backend,
+    kind,
+    gid,
+    age: 60_000,
+    state: 'active',
+    query: new Statement(''),
+    waiters: [1],
+  };
+  return ofPools(`pool-locked-by-${kind}`, 'app01', { ...queue, blocker });
+};
+
+const disk = { path: '/wal', holds: ['wal'], usual: 2_000, peak: 0 } as const;
+const slots = { used: 97, total: 100, reserved: 3, advised: 150, isNative: false };
+const slot = { ...slotWith('feed', { oversized: true }), hasOldXmin: false, isOnStandby: true };
+const forgotten = (hold: string): Finding =>
+  ofBackups('expiry-hold-forgotten', [], { age: 0, hold, keep: '14d' });
+const logins = [
+  { user: 'app', database: 'shop', address: '::1' },
+  { user: 'replicator', database: '', address: '::2' },
+];
+
+// prettier-ignore
+const table: readonly (readonly [Finding, RegExp])[] = [
+  [failed('clients', '', undefined, 1_000), /the clients of proxies (host\d, ){4}host4 and 995 more cannot connect.*check the firewalls/],
+  [failed('clients', 'probe-user', 'password'), /check the password on the host of the proxy.*VALID UNTIL/],
+  [failed('clients', 'probe-user', 'no-connect'), /GRANT CONNECT.*the role in probe-user/],
+  [failed('clients', 'probe-user'), /proxy host0 cannot log in.*check this member's pg_hba.conf and log/],
+  [failed('database', 'shop', 'closed'), /the database shop fails.*undo the change/],
+  [failed('database', 'shop', 'damaged'), /pgcm rebuild pg02/],
+  [failed('database', 'shop', 'lost-memory'), /pgcm restart/],
+  [failed('database', 'shop'), /remove the cause that this error names/],
+  [failed('database', 'shop', 'unknown'), /remove the cause that this error names/],
+  [failed('replication', '', 'password'), /check the password file on host0/],
+  [failed('replication', ''), /check the firewalls/],
+  [lockedBy('transaction'), /40 clients.*pooled.*pid 7 .*pg01: SELECT pg_terminate_backend\(7\)/],
+  [lockedBy('prepared', 'tx-1'), /ROLLBACK PREPARED 'tx-1'/],
+  [lockedBy('prepared', "a'\n"), /PREPARED E'a\\U00000027\\U0000000a'/],
+  [lockedBy('replay'), /^(?!.*terminate).*On pg01, the replay/],
+  [ofPools('pool-exhausted', 'app01', queue), /enlarge the pool/],
+  [ofPools('pool-exhausted', 'app01', { ...queue, servers: 0 }), /no connection.*log of PgBouncer/],
+  [ofPools('connections-run-out', 'pg01', slots), /refuses new clients.*raise max_connections to 150/],
+  [ofPools('connections-run-out', 'pg01', { ...slots, used: 90, isNative: true }), /will refuse.*pgcm config set max_connections=150/],
+  [ofPools('pools-outgrow-server', [], { ...slots, proxies: 5, pools: 100, sessions: 0, own: 15 }), /^5 hosts can need 115 /],
+  [ofEndpoints('name-shut-out', [], { name: 'pgbouncer', why: 'console-user' }), /^the role "pgbouncer" cannot be used.*NEW_NAME\)$/],
+  [configuration('hba-would-refuse', 'pg02', { primary: 'pg01', logins }), /: app from ::1 to the database shop, replicator from ::2 for replication /],
+  [checkups('disk-has-fault', 'pg01', { ...disk, fault: 'hangs' }), /the disk of \/wal \(wal\) hangs/],
+  [checkups('disk-has-fault', 'pg01', { ...disk, fault: 'fails' }), /fails to write/],
+  [checkups('disk-writes-slowly', 'pg01', disk), /is slow.* takes about 2.0 s/],
+  [vacuum('member-slot-lags', 'pg02', { ...slot, owner: 'pg03' }), /^(?!.*(drop|unused)).*slot for pg03 retains/],
+  [vacuum('slot-copy-lags', 'pg02', slot), /^(?!.*(drop|unused)).*copy of the failover slot feed/],
+  [ofBackups('backup-overdue', [], { time: 'T', age: 5 * 86_400_000, isFuture: false }), /from 5 d ago/],
+  [ofBackups('backup-overdue', [], { time: 'T', age: -1, isFuture: true }), /in the future/],
+  [ofBackups('expiry-held-after-restore', []), /pgcm restore --discard/],
+  [ofBackups('expiry-held-by-kit', [], { keep: '14d' }), /pgcm backup setup --keep-backups 14d/],
+  [forgotten('expiry-held-after-restore'), /run: pgcm restore --discard/],
+  [forgotten('expiry-held-by-upgrade'), /run: pgcm upgrade --finish/],
+  [forgotten('expiry-held-by-kit'), /run: pgcm backup setup --keep-backups 14d/],
+];
+
+for (const [found, words] of table)
+  it(`${found.code} says ${words.source}`, () => assert.match(describeFinding(found), words));

@@ -22,9 +22,7 @@ export function careFindings(facts: Facts): readonly Finding[] {
     ...siteFileProblems(hosts),
     ...sortFindings({ reports, ...(sortOrder && { sortOrder }) }),
     ...changeFindings(caChange, hosts),
-    ...(turn === undefined
-      ? []
-      : [unprefixed(care('host-has-turn', turn.host, { work: uncoded(turn.what) }))]),
+    ...(turn ? [unprefixed(care('host-has-turn', turn.host, { work: uncoded(turn.what) }))] : []),
   ];
 }
 

@@ -118,15 +118,12 @@ export function failoverFindings(facts: Facts): readonly Finding[] {
     return member === '' || member === primary || isPromotable(spec, member);
   });
   // A function that works nowhere is a leftover, and no failover changes that.
-  const concerns = groupedByCause(relevant).map((group) =>
-    group[0].part === 'library' && sharesFailure(primary, group[0], all)
-      ? asNotice(findingOf(group))
-      : findingOf(group),
-  );
-  return [
-    ...groupsOf(concerns, ({ hosts }) => hosts).flatMap((some) => some.slice(0, MOST_FINDINGS)),
-    ...unproven(facts),
-  ];
+  const concerns = groupedByCause(relevant).map((group) => {
+    const found = findingOf(group);
+    return group[0].part === 'library' && sharesFailure(primary, group[0], all) ? asNotice(found) : found;
+  });
+  const byHosts = groupsOf(concerns, ({ hosts }) => hosts);
+  return [...byHosts.flatMap((some) => some.slice(0, MOST_FINDINGS)), ...unproven(facts)];
 }
 
 function unproven({ nodes }: Facts): readonly Finding[] {

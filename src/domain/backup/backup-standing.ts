@@ -178,12 +178,9 @@ function overdueVerification(
     : ofBackups('first-verification-overdue', []);
 }
 
-function overdue(
-  what: 'backup' | 'verification',
-  time: string,
-  every: Milliseconds,
-  now: number,
-): Finding | undefined {
+type Periodic = 'backup' | 'verification';
+
+function overdue(what: Periodic, time: string, every: Milliseconds, now: number): Finding | undefined {
   if (isWithin(time, 2 * every, now)) return undefined;
   const age = now - Date.parse(time);
   return ofBackups(`${what}-overdue`, [], { time, age, isFuture: isFuture(time, now) });

@@ -145,11 +145,8 @@ export class ProxyRehearser implements Service {
             ? []
             : this.#clients.run(targets, ways, clients, signal);
         const found = await Promise.all([trials.own(primary, ways, signal), tryMembers()]);
-        const shut = closedButServed(ways.filter(isShut)).map((one): Failure => ({
-          part: 'pool',
-          member: '',
-          ...one,
-        }));
+        const closed = closedButServed(ways.filter(isShut));
+        const shut = closed.map((one): Failure => ({ part: 'pool', member: '', ...one }));
         failures = [...found.flat(), ...shut].slice(0, MOST_FAILURES);
         closedLogins = closedButServed(ways.filter((way) => !isShut(way))).slice(0, MOST_CLOSED_LOGINS);
         waitLimits = shortestLimits((await trials.waitLimits?.(signal)) ?? []);

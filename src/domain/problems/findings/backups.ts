@@ -2,7 +2,6 @@ import { formatAge } from '../../spans.js';
 import type { Milliseconds } from '../../time.js';
 import { findings } from '../catalogue.js';
 import type { ForeignText } from '../problem.js';
-import type { Words } from '../word.js';
 
 const ago = (age: Milliseconds): string => `${formatAge(age, 'd')} ago`;
 
@@ -13,14 +12,12 @@ const ENDS_HOLD: Readonly<Record<string, string>> = {
   'expiry-held-by-upgrade': 'pgcm upgrade --finish',
 };
 
-const overdue =
-  (what: string, wayOut: string) =>
-  (v: { time: string; age: Milliseconds; isFuture: boolean }): Words => [
-    v.isFuture
-      ? `the last ${what} is dated ${v.time}, in the future. A clock is or was wrong, so its age is unknown`
-      : `the last ${what} is from ${ago(v.age)}`,
-    wayOut,
-  ];
+type Overdue = { time: string; age: Milliseconds; isFuture: boolean };
+
+const dated = ({ time, age, isFuture }: Overdue): string =>
+  isFuture
+    ? `dated ${time}, in the future. A clock is or was wrong, so its age is unknown`
+    : `from ${ago(age)}`;
 
 // prettier-ignore
 export const ofBackups = findings({
@@ -32,8 +29,8 @@ export const ofBackups = findings({
       'wait for the backup that pgcm makes now, and see: pgcm backup list'],
     'last-backup-failed': (v: { error: ForeignText }) => [`the last backup has failed: ${v.error.text}`, BACK_UP],
     'last-verification-failed': (v: { error: ForeignText }) => [`the last test of a restore has failed: ${v.error.text}`, VERIFY],
-    'backup-overdue': overdue('backup', BACK_UP),
-    'verification-overdue': overdue('verified restore', VERIFY),
+    'backup-overdue': (v: Overdue) => [`the last backup is ${dated(v)}`, BACK_UP],
+    'verification-overdue': (v: Overdue) => [`the last verified restore is ${dated(v)}`, VERIFY],
     'first-backup-overdue': () => ['there is no backup yet, and the first one is overdue', BACK_UP],
     'first-verification-overdue': () => ['no restore has been verified yet, and the first test is overdue', VERIFY],
     'verified-backup-spared': (v: { label: string }) => [`the backup ${v.label} is the last that has passed a test of a restore. It and all later ones stay until a test passes, so the repository grows`],

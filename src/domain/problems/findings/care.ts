@@ -1,7 +1,6 @@
 import { describeCertificate, type HostCertificate } from '../../operations/upkeep.js';
 import { findings } from '../catalogue.js';
 import type { ForeignText, Problem } from '../problem.js';
-import type { Words } from '../word.js';
 import { RESTART_PENDING, type Names } from './phrases.js';
 
 const EXPOSED = 'PostgreSQL runs from the files of its package, so an update of that package can break it';
@@ -22,12 +21,8 @@ function renewal({ kind, host }: HostCertificate): string {
   return `if pgcm created this certificate, run on ${host}: systemctl start pgcm-renew && journalctl --unit pgcm-renew`;
 }
 
-const ending =
-  (verb: string) =>
-  (one: HostCertificate): Words => [
-    `${describeCertificate(one)} ${verb} on ${one.expires.slice(0, 10)}`,
-    renewal(one),
-  ];
+const ending = (one: HostCertificate, verb: string): string =>
+  `${describeCertificate(one)} ${verb} on ${one.expires.slice(0, 10)}`;
 
 /** Updates of the operating system, and certificates. */
 // prettier-ignore
@@ -53,8 +48,8 @@ export const care = findings({
   'ca-change': { 'ca-being-replaced': (v: { errors: readonly { host: string; error: ForeignText }[] }) => [['the CA is being replaced', ...v.errors.map(({ host, error }) => `${host}: ${error.text}`)].join('. '),
     'to watch that, run: pgcm certificates replace-ca. To end it: pgcm cancel replace-ca'] },
   certificate: {
-    'certificate-expires': ending('expires'),
-    'certificate-expired': ending('expired'),
+    'certificate-expires': (one: HostCertificate) => [ending(one, 'expires'), renewal(one)],
+    'certificate-expired': (one: HostCertificate) => [ending(one, 'expired'), renewal(one)],
     'site-certificate-missing': (_: undefined, host) => [`${host} lacks your certificate for clients, which other database hosts show. Clients that trust only your CA cannot connect there`,
       `run on ${host}: pgcm certificates clients --client-tls-cert FILE --client-tls-key FILE`],
   },

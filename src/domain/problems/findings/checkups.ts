@@ -1,5 +1,5 @@
 import { describeDisk, type DiskHealth } from '../../checks/disk-health.js';
-import { describeTransactions, type StandbyTransaction } from '../../replication/replay-blockers.js';
+import { describeTransactions, type StandbyTransaction as Query } from '../../replication/replay-blockers.js';
 import { roundedSize } from '../../sizes.js';
 import { formatWholeSeconds } from '../../spans.js';
 import type { Milliseconds } from '../../time.js';
@@ -25,15 +25,10 @@ const badDisk = (disk: DiskHealth): Words => [
   'check the storage of this member, and run there: journalctl --dmesg; see docs/disks.md',
 ];
 
-interface BlockedReplay {
-  readonly primary: string;
-  readonly blockers: readonly StandbyTransaction[];
-  /** If not, only some of the blockers may be the cause, and the likeliest comes first. */
-  readonly isCertain: boolean;
-  readonly hasStandby: boolean;
-}
+/** Unless `isCertain`, only some of the blockers may be the cause, and the likeliest comes first. */
+type Blocked = { primary: string; blockers: readonly Query[]; isCertain: boolean; hasStandby: boolean };
 
-function blockedReplay({ primary, blockers, isCertain, hasStandby }: BlockedReplay, member: string): Words {
+function blockedReplay({ primary, blockers, isCertain, hasStandby }: Blocked, member: string): Words {
   const calls = blockers.map(({ pid }) => `pg_terminate_backend(${pid})`);
   const risk = hasStandby ? 'it falls behind, and cannot take over' : 'the primary has no standby';
   return [

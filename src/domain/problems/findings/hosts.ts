@@ -14,10 +14,7 @@ const loss = ({ fatalHost }: Pick<SilentVoter, 'fatalHost'>): string =>
 const IF_MOST_ARE_LOST =
   '. If most hosts of a native cluster are lost for good, run on a surviving database host: pgcm recover --dry-run';
 
-export interface HostPause {
-  readonly member: string;
-  readonly span: Milliseconds;
-}
+export type HostPause = Readonly<{ member: string; span: Milliseconds }>;
 
 /** How a member's report contradicts its PostgreSQL. */
 // prettier-ignore

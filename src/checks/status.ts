@@ -37,7 +37,7 @@ import { judge, type HealthVerdict } from '../domain/checks/verdict.js';
 import { duringMove } from './during-move.js';
 import type { MoveIn } from '../domain/move/move-in.js';
 import { adviceAfterReturn, describeLostCommits, type LostCommits } from '../domain/replication/recovery.js';
-import { finding, notice, type Finding } from '../domain/checks/finding.js';
+import { finding, type Finding } from '../domain/checks/finding.js';
 import { duringPromotion } from './during-promotion.js';
 import { losesMajority } from './findings/majority.js';
 import { isUpgradePause, plannedIn } from './planned-work.js';
@@ -193,7 +193,7 @@ export async function clusterStatus(
   const backups = backupStanding(known, now().getTime());
   const all = [
     ...operationNotes(known),
-    ...backups.notes.map((text) => notice('backup', '', text)),
+    ...backups.notes,
     ...duringPromotion(
       findings,
       entitlement?.kind === 'record' ? entitlement.record.claim?.member : undefined,

@@ -144,7 +144,10 @@ describe('members with bad disks', () => {
   const primary = (): Observing => world.members.get('pg01')?.parts ?? assert.fail();
   const findings = (name: string): string =>
     diskFindings(reportOf(name))
-      .map(({ weight, text }) => `${weight}: ${text}`)
+      .map(
+        ({ weight, code, values }) =>
+          `${weight}: ${code} ${String(values['path'])} ${String(values['fault'] ?? values['usual'])}`,
+      )
       .join();
   const isLost = (): boolean => reportOf(world.primary).primaryOf === 0;
   const isExchanged = (): boolean => {
@@ -158,10 +161,10 @@ describe('members with bad disks', () => {
   };
 
   for (const [path, time, limit, text] of [
-    ['/wal', Infinity, 14_000, /^forbids: the disk of \/wal \(wal\) hangs$/],
-    ['/tablespace', Infinity, 16_000, /^forbids: the disk of \/tablespace .* hangs$/],
-    ['/tablespace', 'failed', 16_000, /^forbids: .* fails to write$/],
-    ['/wal', 2_000, 30_000, /^notice: .* takes about 2.0 s$/],
+    ['/wal', Infinity, 14_000, /^forbids: disk-has-fault \/wal hangs$/],
+    ['/tablespace', Infinity, 16_000, /^forbids: disk-has-fault \/tablespace hangs$/],
+    ['/tablespace', 'failed', 16_000, /^forbids: disk-has-fault \/tablespace fails$/],
+    ['/wal', 2_000, 30_000, /^notice: disk-writes-slowly \/wal 2000$/],
   ] as const) {
     it(`the primary gives its role away, and names the disk: ${path}, ${time}`, async () => {
       world.disks = only('pg01', path, time);
@@ -242,7 +245,7 @@ describe('members with bad disks', () => {
     world.specs = NAMES.map((name) => ({ ...memberIn(undefined, name), zone: name === 'pg02' ? 'b' : 'a' }));
     world.disks = only('pg02', '/wal', 300);
     assert.equal(await within(60_000, isExchanged), false);
-    assert.match(findings('pg02'), /is slow/);
+    assert.match(findings('pg02'), /disk-writes-slowly/);
   });
 
   it('a standby whose disk hangs is unfit, and only a slow primary is patient with it', async () => {

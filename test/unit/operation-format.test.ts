@@ -193,6 +193,6 @@ describe('an operation of a later release', () => {
   });
 
   it('keeps backups from expiring', () => {
-    assert.match(expiryHold({ operations: restore('one-table') }) ?? '', /no backup expires/);
+    assert.equal(expiryHold({ operations: restore('one-table') })?.code, 'expiry-held-by-restore');
   });
 });

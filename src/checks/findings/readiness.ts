@@ -150,7 +150,7 @@ export function outdatedFindings(facts: Facts): readonly Finding[] {
     if (why === undefined) return [];
     const wayOut = 'check that etcd accepts writes, and run there: journalctl --unit pgcm-supervise';
     return [
-      finding('outdated-report', name, `the report of this member in etcd is outdated: ${why}`, wayOut),
+      finding('outdated-report', name, `the report of this member in etcd is outdated: ${why.text}`, wayOut),
     ];
   });
 }

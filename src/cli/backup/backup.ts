@@ -118,7 +118,7 @@ async function setup(given: Given): Promise<number> {
     signal,
   );
   const hold = expiryHold(after);
-  if (status === 0 && hold !== undefined) say(`Note: ${hold}\n`);
+  if (status === 0 && hold !== undefined) say(`Note: ${hold.text}\n`);
   if (status === 0 && !config['dry-run'] && repository !== before) say(KEEP_THE_KIT);
   return status;
 }

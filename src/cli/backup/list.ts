@@ -13,7 +13,7 @@ const time = (iso: string): string => localTime(new Date(iso));
 
 export function listJson(known: Coordination): string {
   const { state, verified } = newsOf(known);
-  const hold = JSON.stringify(expiryHold(known) ?? null);
+  const hold = JSON.stringify(expiryHold(known)?.text ?? null);
   return `{"state":${state ? backupState.serialise(state) : 'null'},"verified":${verified ? verifyState.serialise(verified) : 'null'},"expiry_hold":${hold}}\n`;
 }
 
@@ -38,7 +38,7 @@ export function listText(known: Coordination, policy: BackupPolicy, now: number)
     good === undefined
       ? 'No restore has been verified yet.'
       : `The last verified restore was at ${time(good.at)} on ${good.member}. It took ${Math.ceil(good.elapsed / 1_000)} s.`,
-    ...(policy.isOn ? notes : []).map((note) => `Note: ${note}`),
+    ...(policy.isOn ? notes : []).map((note) => `Note: ${note.text}`),
     ...problems.map((problem) => `Problem: ${describeFinding(problem)}`),
   ];
   return `${lines.join('\n')}\n`;

@@ -139,7 +139,7 @@ export class MemberRehearser implements Chore {
           signal,
         );
         return trial.kind === 'failed'
-          ? [{ part: 'replication', member: other.name, about: '', why: trial.why }]
+          ? [{ part: 'replication', member: other.name, about: '', why: trial.why, cause: trial.cause }]
           : [];
       }),
     ]);

@@ -1,5 +1,5 @@
 import type { BackupNews, BackupPolicy, BackupState, BackupStore } from '../../domain/backup/backup.js';
-import { endOfHold, sparedBackup, surplusOf } from '../../domain/backup/backup-retention.js';
+import { lastingHold, sparedBackup, surplusOf } from '../../domain/backup/backup-retention.js';
 import {
   dueBackup,
   hasJustFailed,
@@ -147,7 +147,7 @@ export class Term {
       const known = shared.coordination ?? {};
       const spared = sparedBackup(known, allBackups);
       const isHeld =
-        endOfHold(known) !== undefined && surplusOf(policy, allBackups, coverage.newest, spared).length > 0;
+        lastingHold(known) !== undefined && surplusOf(policy, allBackups, coverage.newest, spared).length > 0;
       const { heldSince = new Date().toISOString() } = this.#state;
       this.#update({ spared, heldSince: isHeld ? heldSince : undefined });
       return { ...coverage, allBackups, firstBackupAt };

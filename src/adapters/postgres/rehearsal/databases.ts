@@ -5,7 +5,7 @@ import { inLanes } from '../../../util/tasks/lanes.js';
 import { INSUFFICIENT_PRIVILEGE, textOf, withConnection, type Session } from '../client/connection.js';
 import type { ServerOptions } from '../options.js';
 import { missingLibraries, type LibraryPath } from './libraries.js';
-import { tryCollations, tryDictionaries } from './text-files.js';
+import { tryCollations, tryDictionaries, type Lack } from './text-files.js';
 import { withState } from '../../../domain/checks/server-access.js';
 import { stateOf, trialOf } from './trial.js';
 
@@ -114,22 +114,25 @@ export class DatabaseTrials {
         signal,
         (session) => missingIn(session, path),
       );
-      return missing.map((why) => ({ part: 'library', member, about: database, why }));
+      return missing.map((lack) => ({ part: 'library', member, about: database, ...lack }));
     } catch (error) {
       signal.throwIfAborted();
       const [trial, state] = [trialOf(error), stateOf(error)];
       if (trial.kind !== 'failed' || state === undefined || NO_PROOF.includes(state)) return undefined;
       const { detail } = (error as Error).cause as { readonly detail?: string };
       const why = [withState(trial.why, state), detail ?? []].flat().join('. ');
-      return [{ part: 'database', member, about: database, why }];
+      return [{ part: 'database', member, about: database, why, cause: trial.cause }];
     }
   }
 }
 
-async function missingIn(session: Session, folders: ServerFolders): Promise<readonly string[]> {
+async function missingIn(session: Session, folders: ServerFolders): Promise<readonly Lack[]> {
   const needed = (await session.query(LIBRARIES)).map((row) => textOf(row['probin']));
   return [
-    ...(await missingLibraries(needed, folders)).map((library) => `the library ${library} is not installed`),
+    ...(await missingLibraries(needed, folders)).map((lacks) => ({
+      lacks,
+      why: `the library ${lacks} is not installed`,
+    })),
     ...(await tryCollations(session)),
     ...(await tryDictionaries(session, folders.shared)),
   ];

@@ -9,6 +9,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { hangUp, openSocket } from '../../../util/net/sockets.js';
 import { errorFields, firstMessage, startupMessage } from '../client/handshake-probe.js';
+import { causeOfLogin } from './causes.js';
 import { isBusyState } from './trial.js';
 
 const ANSWER_LIMIT: Milliseconds = 3_000;
@@ -86,5 +87,7 @@ async function beginLogin(socket: Socket, client: NonNullable<ClientWay['client'
   }
   if (type !== 'E') return { kind: 'failed', why: 'the program on this port is not PostgreSQL' };
   const fields = errorFields(body);
-  return { kind: isBusyState(fields.get('C')) ? 'busy' : 'refused', why: fields.get('M') ?? '' };
+  const why = fields.get('M') ?? '';
+  const cause = causeOfLogin({ message: why, code: fields.get('C'), routine: fields.get('R') });
+  return { kind: isBusyState(fields.get('C')) ? 'busy' : 'refused', why, cause };
 }

@@ -43,7 +43,10 @@ export class LocalTrials {
       // Other checks report a PostgreSQL that is down or hangs.
       if (trial.kind !== 'failed' || state === undefined) return this.#last;
       const why = withState(trial.why, state);
-      return { failures: [{ part: 'database', member, about: local.database, why }], untried: 0 };
+      return {
+        failures: [{ part: 'database', member, about: local.database, why, cause: trial.cause }],
+        untried: 0,
+      };
     }
     return this.#last;
   }
@@ -97,7 +100,8 @@ export class LocalTrials {
         .map((name) => (kind === 'local' && !name.includes('/') ? `$libdir/plugins/${name}` : name));
       for (const library of await missingLibraries(names, path)) {
         const why = `the role ${textOf(role)} loads the library ${library}, which is not installed`;
-        failures.push({ part: 'database', member: this.#options.member, about: '', why });
+        const lacks = `${textOf(role)}/${library}`;
+        failures.push({ part: 'database', member: this.#options.member, about: '', why, lacks });
       }
     }
     return failures;

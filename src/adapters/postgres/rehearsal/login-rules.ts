@@ -4,15 +4,15 @@ import { textOf, type Connection } from '../client/connection.js';
 /** PostgreSQL checks these things after the password, and only at a login. Every role may read them. */
 const RULES = `
     SELECT c.role, c.database, CASE
-      WHEN r.oid IS NULL THEN 'the role does not exist'
-      WHEN d.oid IS NULL THEN 'the database does not exist'
+      WHEN r.oid IS NULL THEN 'role-is-missing'
+      WHEN d.oid IS NULL THEN 'database-is-missing'
       WHEN NOT d.datallowconn THEN '${DATABASE_SHUT}'
-      WHEN NOT r.rolcanlogin THEN 'the role has NOLOGIN'
-      WHEN r.rolvaliduntil < now() THEN 'the password has expired (VALID UNTIL)'
+      WHEN NOT r.rolcanlogin THEN 'role-has-nologin'
+      WHEN r.rolvaliduntil < now() THEN 'password-has-expired'
       WHEN r.rolsuper THEN NULL
-      WHEN r.rolconnlimit = 0 THEN 'the role has CONNECTION LIMIT 0'
-      WHEN d.datconnlimit = 0 THEN 'the database has CONNECTION LIMIT 0'
-      WHEN NOT has_database_privilege(r.oid, d.oid, 'CONNECT') THEN 'the role lacks the privilege CONNECT'
+      WHEN r.rolconnlimit = 0 THEN 'role-has-limit-0'
+      WHEN d.datconnlimit = 0 THEN 'database-has-limit-0'
+      WHEN NOT has_database_privilege(r.oid, d.oid, 'CONNECT') THEN 'role-lacks-connect'
       END AS why,
       NOT r.rolsuper AND (r.rolconnlimit > 0 OR d.datconnlimit > 0) AS is_limited
     FROM unnest($1::text[], $2::text[]) AS c (role, database)
@@ -29,7 +29,7 @@ export async function readLoginRules(
   return (await connection.query(RULES, names)).map(({ role, database, why, is_limited: isLimited }) => ({
     user: textOf(role),
     database: textOf(database),
-    whyClosed: why === null ? undefined : textOf(why),
+    whyClosed: (why ?? undefined) as LoginRule['whyClosed'],
     isLimited: isLimited === true,
   }));
 }

@@ -7,6 +7,7 @@ import { REHEARSAL_NAME } from '../client/senders.js';
 import { conninfoTo } from '../settings/conninfo.js';
 import type { ServerOptions } from '../options.js';
 import { programOf } from '../process/programs.js';
+import { causeOfLogin } from './causes.js';
 
 /** psql has no SQLSTATE for a failed login. */
 const BUSY = /timeout expired|the database system is|administrator command|too many clients/;
@@ -34,7 +35,7 @@ export async function tryReplication(
     if (status === 0) return { kind: 'passed' };
     const lines = stderr.replace(/psql: error: |connection to server at .*? failed: |FATAL: +/g, '').trim();
     const why = lines.replace(/\s*\n\s*/g, '; ');
-    return { kind: BUSY.test(why) ? 'busy' : 'failed', why };
+    return { kind: BUSY.test(why) ? 'busy' : 'failed', why, cause: causeOfLogin({ message: why }) };
   } catch (error) {
     signal.throwIfAborted();
     return { kind: hasCode(error, 'timed-out') ? 'busy' : 'failed', why: describeError(error) };

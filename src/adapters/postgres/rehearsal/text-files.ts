@@ -1,8 +1,11 @@
 import { access, constants } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { Failure } from '../../../domain/checks/rehearsal.js';
 import { sqlState, textOf, type Session } from '../client/connection.js';
 
 /* PostgreSQL loads locales and dictionaries at their first use, so a standby can replay everything without them. */
+
+export type Lack = Pick<Failure, 'lacks' | 'why'>;
 
 /** pg_depend has the collations of columns, indexes, domains and expressions. The login has tried the database's own. */
 const COLLATIONS = `
@@ -15,15 +18,15 @@ const COLLATIONS = `
 const NO_LOCALE: readonly (string | undefined)[] = ['22023', 'XX000', '0A000'];
 
 /** Compares two texts with each collation that this database uses. @returns what has failed */
-export async function tryCollations(session: Session): Promise<readonly string[]> {
-  const failures: string[] = [];
+export async function tryCollations(session: Session): Promise<readonly Lack[]> {
+  const failures: Lack[] = [];
   for (const row of await session.query(COLLATIONS)) {
     const [name, locale] = [textOf(row['name']), textOf(row['locale'])];
     await session.query(`SELECT 'a' < 'b' COLLATE ${name}`).catch((error: unknown) => {
       if (sqlState(error) === undefined) throw error;
       // Another error proves nothing: the collation may just have been dropped.
       if (NO_LOCALE.includes(sqlState(error)))
-        failures.push(`the collation ${name} cannot load its locale ${locale}`.trim());
+        failures.push({ lacks: name, why: `the collation ${name} cannot load its locale ${locale}`.trim() });
     });
   }
   return failures;
@@ -51,17 +54,17 @@ const EXTENSIONS: ReadonlyMap<string, string> = new Map([
  * @param shared PostgreSQL's SHAREDIR
  * @returns what has failed
  */
-export async function tryDictionaries(session: Session, shared: string): Promise<readonly string[]> {
+export async function tryDictionaries(session: Session, shared: string): Promise<readonly Lack[]> {
   const files = (await session.query(DICTIONARIES)).flatMap(({ template, options }) =>
     [...textOf(options).matchAll(/(\w+) = '?(\w+)/g)].flatMap(([, option = '', name = '']) => {
       const extension = EXTENSIONS.get(`${textOf(template)} ${option}`);
       return extension === undefined ? [] : `tsearch_data/${name}.${extension}`;
     }),
   );
-  const failures: string[] = [];
+  const failures: Lack[] = [];
   for (const file of new Set(files.sort())) {
     await access(join(shared, file), constants.R_OK).catch(() =>
-      failures.push(`the dictionary file ${file} is missing or unreadable`),
+      failures.push({ lacks: file, why: `the dictionary file ${file} is missing or unreadable` }),
     );
   }
   return failures;

@@ -1,5 +1,6 @@
 import type { z } from 'zod';
 import {
+  failureCauses,
   MOST_CLOSED_LOGINS,
   MOST_FAILURES,
   rehearsalParts,
@@ -11,12 +12,16 @@ import { duration, id, list, object, openChoice, sparse, text } from '../json-re
 export const proxyRehearsal = sparse(
   object({
     failures: list(
-      object({
-        part: openChoice(rehearsalParts, 'The part of the rehearsal.'),
-        member: text(128, 'The member that was tried. Empty if the failure concerns this host alone.'),
-        about: text(200, 'What was tried, such as a role and a database. May be empty.'),
-        why: text(400, 'The error.'),
-      }),
+      sparse(
+        object({
+          part: openChoice(rehearsalParts, 'The part of the rehearsal.'),
+          member: text(128, 'The member that was tried. Empty if the failure concerns this host alone.'),
+          about: text(200, 'What was tried, such as a role and a database. May be empty.'),
+          why: text(400, 'The error.'),
+          cause: openChoice(failureCauses, 'Why a login has failed. Absent if that is not known.').optional(),
+        }),
+        'cause',
+      ),
       MOST_FAILURES,
       'What a failover would need, and does not work from this host.',
     ),

@@ -240,9 +240,7 @@ export class Registrar implements Service {
       clientsWaiting: isPaused ? status.clientsWaiting : waiting,
       // The longest client wait is not known until the pause ends, so keep the previous value until then.
       longestWait: isPaused ? (this.#published?.longestWait ?? 0) : status.longestWait,
-      repeatsPauses: true,
-      knowsOutage: true,
-      ...(this.#options.importError && { importError: this.#options.importError(), knowsSourceNames: true }),
+      ...(this.#options.importError && { importError: this.#options.importError() }),
       waits: requests.waits.value,
       bouncers: inspections.map(({ inspection }) => inspection),
       ...(endpoints.length > 0 ? { endpoints: endpoints.map(({ value }) => value) } : {}),
@@ -257,7 +255,7 @@ export class Registrar implements Service {
       ...(inspections.some(({ cannotPrepare }) => cannotPrepare) ? { preparesStatements: false } : {}),
       ...(this.#packetRuleError.value !== undefined && { packetRuleError: this.#packetRuleError.value }),
       ...(this.#options.rehearsal && { rehearsal: this.#options.rehearsal.value }),
-      error: troubleOf(routes.states.value),
+      ...troubleOf(routes.states.value),
     };
   }
 }
@@ -274,8 +272,12 @@ function sorted(pids: Latest<readonly number[]> | undefined): readonly number[] 
   return pids?.value.toSorted((one, other) => one - other) ?? [];
 }
 
-function troubleOf(state: RouteState): string {
-  return state.kind === 'failing' ? state.problems.join('; ') : '';
+function troubleOf(state: RouteState): Pick<ProxyState, 'error' | 'errorCode'> {
+  if (state.kind !== 'failing') return { error: '' };
+  return {
+    error: state.problems.join('; '),
+    errorCode: state.isBouncerGone === true ? 'bouncer-gone' : 'route-failed',
+  };
 }
 
 /**

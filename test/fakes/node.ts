@@ -20,14 +20,20 @@ import type {
 } from '../../src/domain/cluster/node-api.js';
 import { untilAborted } from '../../src/util/time/deadline.js';
 import { healthyTopology } from './manager.js';
-import { finding } from '../../src/domain/checks/finding.js';
 import { Statement } from '../../src/domain/checks/statements.js';
+import { asNotice, type Finding } from '../../src/domain/checks/finding.js';
+import { withoutSubject } from '../../src/domain/checks/away.js';
+import { pacemakerFinding } from '../../src/managers/pacemaker/explain/wording.js';
 
 export const mandate: Mandate = {
   switchover: '3f0c9b1e-7a52-4a53-9d0e-1c2b3a4d5e6f',
   // A floating-point number cannot hold this value (2^53 + 1). So the tests catch code that converts it to `number`.
   lockRevision: 9_007_199_254_740_993n,
 };
+
+/** The obstacle of a member that Pacemaker keeps in standby mode. */
+export const awayObstacle = (member: string): Finding =>
+  withoutSubject(asNotice(pacemakerFinding('pacemaker-node-away', member, { causes: ['standby'], hasLockFile: false })));
 
 /** A sample `inspect` response from a primary, with data in every section. */
 export function inspection(): NodeInspection {
@@ -36,7 +42,7 @@ export function inspection(): NodeInspection {
     proxy: 'pg01-proxy',
     manager: {
       topology: healthyTopology(),
-      obstacles: [finding('ban', '', 'cli-ban-x on pg02', 'crm_resource --clear')],
+      obstacles: [withoutSubject(pacemakerFinding('pacemaker-ban', 'pg02', { id: 'cli-ban-x', resource: 'pg', role: 'Promoted' }))],
       moves: [mandate.switchover],
     },
     postgres: {

@@ -55,7 +55,6 @@ export class Stage extends FakeCluster {
   constructor() {
     super();
     this.timeline = 4;
-    this.proxiesRepeat = true;
     this.join('app01');
   }
 
@@ -102,7 +101,7 @@ export class Stage extends FakeCluster {
   /** From now on, this proxy reports only what the test says. */
   report(id: string, parts: Partial<ProxyState> = {}): void {
     this.deaf.add(id);
-    this.proxies.put(proxyOf(id, { repeatsPauses: true, ...parts }));
+    this.proxies.put(proxyOf(id, parts));
   }
 
   api(name: string): NodeApi {

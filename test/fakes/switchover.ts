@@ -63,8 +63,6 @@ export class FakeCluster {
   proxyAnswer: 'paused' | 'failed' | undefined = 'paused';
   /** If this is true, a proxy cannot pause while `transactions` is not empty. It says so at once. */
   transactionsBlock = false;
-  /** Whether proxies that join from now on are of the current version, which repeats pauses and reports waits. */
-  proxiesRepeat = false;
   /** Whether the proxies confirm an order to close their sessions. */
   closesSessions = true;
   /** The backends of the sessions that the primary finds idle. */
@@ -112,7 +110,7 @@ export class FakeCluster {
   /** Registers a proxy. If a pause has already been requested, the proxy obeys that request. */
   join(id: string): void {
     const rehearsal = this.proxyFailures && { rehearsal: { failures: [] } };
-    this.proxies.put(proxyOf(id, { route: this.#route(), repeatsPauses: this.proxiesRepeat, ...rehearsal }));
+    this.proxies.put(proxyOf(id, { route: this.#route(), ...rehearsal }));
     this.#obey();
   }
 
@@ -142,9 +140,9 @@ export class FakeCluster {
           this.#tell(proxy, running);
         } else if (request.phase === 'pause' && proxy.pause.kind === 'running') {
           if (request.only?.includes(proxy.id) === false) continue;
-          const answer = { request: request.id, attempt: proxy.repeatsPauses ? request.attempt : undefined };
+          const answer = { request: request.id, attempt: request.attempt };
           if (this.transactionsBlock && this.transactions.length > 0) {
-            const failure = { error: 'PAUSE timed out', busy: proxy.repeatsPauses };
+            const failure = { error: 'PAUSE timed out', busy: true };
             this.#tell(proxy, { ...running, pause: { kind: 'failed', ...answer, ...failure } });
           } else if (this.proxyAnswer === 'paused') {
             this.paused.add(proxy.id);

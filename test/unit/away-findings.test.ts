@@ -2,9 +2,10 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { blockingFindings, switchoverFindings } from '../../src/checks/findings/all.js';
 import type { Facts } from '../../src/checks/observe.js';
-import { awayNotice } from '../../src/domain/checks/away.js';
-import { describeFinding, finding, type Finding } from '../../src/domain/checks/finding.js';
+import type { Finding } from '../../src/domain/checks/finding.js';
 import { healthyFacts, withInspection, withNode } from '../fakes/facts.js';
+import { awayObstacle } from '../fakes/node.js';
+import { pacemakerFinding } from '../../src/managers/pacemaker/explain/wording.js';
 
 interface Away {
   readonly member?: string;
@@ -16,9 +17,9 @@ interface Away {
 }
 
 /** What refuses a switchover from pg01, whose synchronous standby is pg02. */
-async function refusals(away: Away): Promise<string> {
+async function refusals(away: Away): Promise<readonly string[]> {
   const { member = 'pg03', ill = ['postgres'], to, isPostgresUp = false } = away;
-  const { obstacles = [awayNotice(member, 'in standby mode', 'run: come-back')] } = away;
+  const { obstacles = [awayObstacle(member)] } = away;
   const { facts: healthy, options } = await healthyFacts();
   const told = healthy.nodes.reduce<Facts>(
     (facts, { name }) =>
@@ -36,40 +37,33 @@ async function refusals(away: Away): Promise<string> {
     health: { kind: 'answer', value: { healthy: false, node: member, parts } },
   }));
   const found = switchoverFindings(facts, { ...options, to }, 'test');
-  return blockingFindings(found, { force: false }).map(describeFinding).join('\n');
+  return blockingFindings(found, { force: false }).map(({ hosts, code }) => `${hosts.join()} ${code}`);
 }
 
 describe('a switchover while the cluster manager reports a member as away', () => {
   it('needs neither PostgreSQL nor the cluster manager on a third node', async () => {
-    assert.equal(await refusals({}), '');
-    assert.equal(await refusals({ ill: ['pacemaker', 'postgres'] }), '');
+    assert.deepEqual(await refusals({}), []);
+    assert.deepEqual(await refusals({ ill: ['pacemaker', 'postgres'] }), []);
   });
 
   it('still needs the PgBouncer of that node', async () => {
-    assert.match(await refusals({ ill: ['postgres', 'pgbouncer'] }), /^pg03: pgbouncer: [^\n]*$/);
+    assert.deepEqual(await refusals({ ill: ['postgres', 'pgbouncer'] }), ['pg03 node-bouncer-unhealthy']);
   });
 
   it('is refused if PostgreSQL runs there behind the back of the cluster manager', async () => {
-    assert.match(
-      await refusals({ ill: ['pacemaker'], isPostgresUp: true }),
-      /cluster manager does not answer/,
-    );
+    const found = await refusals({ ill: ['pacemaker'], isPostgresUp: true });
+    assert.ok(found.includes('pg03 node-without-manager'));
   });
 
   it('is refused with the cause if that member is the target, or the only candidate', async () => {
-    assert.match(
-      await refusals({ to: 'pg03' }),
-      /^pg03: this member is in standby mode .*run: come-back[^\n]*$/,
-    );
-    assert.match(
-      await refusals({ member: 'pg02' }),
-      /^pg02: this member is in standby mode .*run: come-back/m,
-    );
+    assert.deepEqual(await refusals({ to: 'pg03' }), ['pg03 target-away']);
+    assert.ok((await refusals({ member: 'pg02' })).includes('pg02 target-away'));
   });
 
-  it('is refused if an earlier release answers, which does not say that the member is away', async () => {
-    const obstacles = [finding('maintenance', '', 'pg03 is in standby mode: Pacemaker runs no resources')];
-    assert.match(await refusals({ obstacles }), /in standby mode/);
-    assert.match(await refusals({ obstacles: [], ill: ['pacemaker', 'postgres'] }), /pg03: pacemaker/);
+  it('is refused while the member is only leaving, or if nobody says that it is away', async () => {
+    const obstacles = [pacemakerFinding('pacemaker-node-leaving', 'pg03', { cause: 'standby' })];
+    assert.ok((await refusals({ obstacles })).includes('pg03 pacemaker-node-leaving'));
+    const unexplained = await refusals({ obstacles: [], ill: ['pacemaker', 'postgres'] });
+    assert.ok(unexplained.includes('pg03 node-part-unhealthy'));
   });
 });

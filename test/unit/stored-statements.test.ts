@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { uncoded } from '../../src/domain/problems/problem.js';
 import { describeTransaction } from '../../src/checks/findings/transactions.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
-import { Statement, withoutStatements } from '../../src/domain/checks/statements.js';
+import { Statement } from '../../src/domain/checks/statements.js';
 import type { Etcd } from '../../src/adapters/etcd/client/client.js';
 import { switchoverReport } from '../../src/adapters/etcd/stores/switchover/history-store.js';
 import {
@@ -15,6 +15,7 @@ import { scrubHistory, scrubJournal } from '../../src/adapters/etcd/stores/scrub
 import { reportOf } from '../fakes/history.js';
 import { operationOf } from '../support/operations.js';
 import { healthPage } from '../../src/adapters/telemetry/pages.js';
+import { withoutStatements } from '../../src/util/text/postgres-texts.js';
 
 const at = '2030-01-01T00:00:00Z';
 const never = new AbortController().signal;

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
-import { awayNotice } from '../../src/domain/checks/away.js';
 import type { Coordination } from '../../src/domain/cluster/coordination.js';
 import type { HostAnswer } from '../../src/domain/cluster/host-probe.js';
 import type { WalSender } from '../../src/domain/checks/inspection.js';
@@ -11,6 +10,7 @@ import { proxyOf } from '../fakes/proxies.js';
 import { leftovers, nothing, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster, hang } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { awayObstacle } from '../fakes/node.js';
 
 useVirtualTime();
 
@@ -70,7 +70,7 @@ describe('a switchover from pg01 to pg02 while a member is down', () => {
     senderOfThird();
     assert.equal((await failover()).status, 3);
     const withoutSender = cluster.inspections.get('pg01') ?? assert.fail();
-    const obstacles = [awayNotice('pg03', 'offline', 'start it')];
+    const obstacles = [awayObstacle('pg03')];
     cluster.inspections.set('pg01', (one) => ({
       ...withoutSender(one),
       manager: one.manager && { ...one.manager, obstacles },

@@ -12,7 +12,6 @@ useVirtualTime();
 /** Every host has a proxy. */
 function withProxies(): FakeCluster {
   const cluster = new FakeCluster();
-  cluster.proxiesRepeat = true;
   for (const name of ['app01', ...cluster.names]) cluster.join(name);
   for (const name of cluster.names) cluster.inspections.set(name, (found) => ({ ...found, proxy: name }));
   return cluster;

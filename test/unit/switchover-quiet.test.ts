@@ -28,7 +28,7 @@ function transaction(age: number, state = 'active'): OpenTransaction {
 /** A cluster whose proxy cannot pause while a transaction is open. */
 function clusterWith(...transactions: readonly OpenTransaction[]): FakeCluster {
   const cluster = new FakeCluster();
-  cluster.proxiesRepeat = cluster.transactionsBlock = true;
+  cluster.transactionsBlock = true;
   cluster.join('app01');
   cluster.transactions = transactions;
   return cluster;
@@ -152,14 +152,6 @@ describe('a switchover while transactions are open', () => {
     assert.equal(report.status, 6);
     assert.match(report.message, /RESUME failed/);
     assert.deepEqual(attempts(cluster), [300]);
-  });
-
-  it('makes one attempt of full length if a proxy of an older version cannot repeat a pause', async () => {
-    const cluster = clusterWith();
-    cluster.proxiesRepeat = false;
-    cluster.join('app02');
-    assert.equal((await run(cluster)).status, 0);
-    assert.deepEqual(attempts(cluster), [1_000]);
   });
 
   it('can be interrupted between two attempts', async () => {

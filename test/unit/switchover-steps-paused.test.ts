@@ -50,13 +50,6 @@ describe('the step `pause`', () => {
     });
   }
 
-  it('does not try again if a proxy that cannot repeat a pause has joined meanwhile', async () => {
-    await stage.afterLock();
-    stage.answers('pause pg03', 'timed-out', 0);
-    stage.onPause = () => stage.report('app02', { repeatsPauses: false });
-    assert.deepEqual([await stage.outcome(pause), attempts()], [['timed-out', 0], [300]]);
-  });
-
   it('does not try again after a failure that no transaction has caused', async () => {
     await stage.afterLock();
     stage.answers('pause pg03', 'lock-lost', 0);
@@ -657,18 +650,17 @@ describe('the step `release`', () => {
     assert.deepEqual(await stage.outcome(release), ['ok', 0]);
   });
 
-  for (const [what, isMoved, provenRoutes, knowsOutage, delay] of [
-    ['they should resume by themselves', true, true, true, 2_000],
-    ['nothing has moved', false, true, true, 0],
-    ['routes are not proven', true, false, true, 0],
-    ['one of them runs an earlier release', true, true, false, 0],
+  for (const [what, isMoved, provenRoutes, delay] of [
+    ['they should resume by themselves', true, true, 2_000],
+    ['nothing has moved', false, true, 0],
+    ['routes are not proven', true, false, 0],
   ] as const) {
     it(`asks the proxies after ${delay} ms if ${what}`, async () => {
       stage.state = { ...stage.state, options: { ...stage.state.options, resumeTimeout: 5_000 } };
       stage.native(provenRoutes ? { provenRoutes } : {});
       await (isMoved ? stage.afterMove() : stage.afterPause());
-      stage.report('app01', { pause: paused, knowsOutage: true });
-      stage.report('app02', knowsOutage ? { knowsOutage } : {});
+      stage.report('app01', { pause: paused });
+      stage.report('app02', {});
       stage.deaf.delete('app01');
       assert.deepEqual([await stage.outcome(release), [...stage.paused]], [['ok', delay], []]);
     });

@@ -141,6 +141,7 @@ function observers(call: Call): Pick<NodeApi, Observer> {
           part: name,
           healthy: status === 'HEALTHY',
           message,
+          ...(/ENOENT|ECONNREFUSED/.test(message) && { isStopped: true }),
         })),
       };
     },

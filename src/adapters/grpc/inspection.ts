@@ -6,10 +6,27 @@ import { checkupMessage } from './checkup.js';
 import { integer, many, optional, optionalInteger, optionalText, text } from './fields.js';
 import { name } from './messages.js';
 import type { Finding } from '../../domain/checks/finding.js';
-import { uncoded } from '../../domain/problems/problem.js';
+import { plainValues, UNCODED, type ProblemValues } from '../../domain/problems/problem.js';
 import { statement } from './statements.js';
 
 /** `inspectResponse` converts the message InspectResponse of proto/failover.proto to a NodeInspection and back. */
+
+const plain = z.record(z.string(), z.union([z.string(), z.number(), z.boolean(), z.array(z.string())]));
+
+/** The values are lost if a reader's filter has cut their JSON. The code and the text still hold. */
+const values = z.codec(z.string(), z.custom<ProblemValues>(), {
+  decode: (sent) => {
+    try {
+      return plain.parse(JSON.parse(sent));
+    } catch {
+      return {};
+    }
+  },
+  encode: (all) => JSON.stringify(plainValues(all)),
+});
+
+/** 0.6.0 sends no hosts. Its obstacles about one member begin with that member's name. */
+const ABOUT_MEMBER = /^\S+(?= is (?:in standby mode|in maintenance mode|offline|unclean|joining))/;
 
 /** On the wire, an empty weight stands for `forbids`. A newer release may send a kind that this one lacks. */
 const obstacle = z.codec(
@@ -18,12 +35,26 @@ const obstacle = z.codec(
     text,
     way_out: text,
     weight: z.enum(['', 'overridable', 'notice']),
+    code: text,
+    hosts: many(name),
+    values,
+    public_text: optionalText,
   }),
   z.custom<Finding>(),
   {
-    decode: (sent) =>
-      ({ ...uncoded(sent.text), ...sent, subject: '', weight: sent.weight || 'forbids' }) as Finding,
-    encode: ({ weight, ...found }) => ({ ...found, weight: weight === 'forbids' ? ('' as const) : weight }),
+    decode: ({ publicText, ...sent }) =>
+      ({
+        ...sent,
+        ...(sent.code === '' && { code: UNCODED, hosts: ABOUT_MEMBER.exec(sent.text)?.slice(0, 1) ?? [] }),
+        ...(publicText !== undefined && { publicText }),
+        subject: '',
+        weight: sent.weight || 'forbids',
+      }) as Finding,
+    encode: ({ weight, publicText, ...found }) => ({
+      ...found,
+      publicText,
+      weight: weight === 'forbids' ? ('' as const) : weight,
+    }),
   },
 );
 

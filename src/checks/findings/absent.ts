@@ -1,7 +1,8 @@
 import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { isSameName, type Absence } from '../absence.js';
 import { isNative, reportOf, valueOf, type Facts } from '../observe.js';
-import { finding, notice, type Finding } from '../../domain/checks/finding.js';
+import type { Finding } from '../../domain/checks/finding.js';
+import { nodeFinding } from '../../domain/problems/switchover/nodes.js';
 
 type NamedProxy = Pick<ProxyState, 'id' | 'host'>;
 
@@ -22,15 +23,9 @@ function runsOn({ id, host }: NamedProxy, member: string): boolean {
 }
 
 function hostDown({ member, endpoint }: Absence, facts: Facts): Finding {
-  const what = `this host is down: it does not answer at ${endpoint}, and does not stream from the primary`;
-  if (mayHaveUnknownProxy(member, facts)) {
-    const text = `${what}. Its proxy may still be registered under another name, and clients would wait for it`;
-    return finding('host-just-lost', member, text, 'try again in 10 s');
-  }
-  const wayOut = isNative(facts)
-    ? `start this host; if it is lost for good, run: pgcm remove ${member}`
-    : 'start this host';
-  return notice('host-down', member, `${what}. A switchover does not need it`, wayOut);
+  return mayHaveUnknownProxy(member, facts)
+    ? nodeFinding('host-just-lost', member, { endpoint })
+    : nodeFinding('spare-host-down', member, { endpoint, isNative: isNative(facts) });
 }
 
 /** A member's report in etcd lives as long as the registration of its proxy. */
@@ -43,12 +38,7 @@ function mayHaveUnknownProxy(member: string, facts: Facts): boolean {
 }
 
 function superviseDown({ member, endpoint }: Absence, facts: Facts): Finding {
-  const what = `this host is up, but its pgcm supervise does not answer at ${endpoint}`;
-  if (valueOf(facts.proxies)?.proxies.some((proxy) => runsOn(proxy, member)) === true) {
-    const text = `${what}. Its proxy can pause its clients, but its PostgreSQL follows a new primary only while pgcm supervise runs`;
-    return notice('supervise-down', member, text, 'run there: systemctl start pgcm-supervise');
-  }
-  const text = `${what}, and no proxy of this host is registered. If a PgBouncer runs there, nobody can pause it, and its clients would get errors`;
-  const wayOut = 'run there: systemctl start pgcm-supervise pgcm-proxy';
-  return { ...finding('unreachable', member, text, wayOut), weight: 'overridable' };
+  return valueOf(facts.proxies)?.proxies.some((proxy) => runsOn(proxy, member)) === true
+    ? nodeFinding('only-supervise-down', member, { endpoint })
+    : { ...nodeFinding('supervise-and-proxy-down', member, { endpoint }), weight: 'overridable' };
 }

@@ -2,8 +2,11 @@ import type { Slot, UnloggedTables } from '../../domain/checks/checkup.js';
 import { ownerOf } from '../horizon.js';
 import type { NodeAnswer, NodeFacts } from '../node-facts.js';
 import { checkupOf, primaryNode, valueOf, type Facts } from '../observe.js';
-import { asNotice, finding, isLoss, notice, type Finding } from '../../domain/checks/finding.js';
-import { ACCEPT_LOSS_SETTING, MOST_NAMES, some } from '../../domain/checks/losses.js';
+import { asNotice, isLoss, under, type Finding } from '../../domain/checks/finding.js';
+import { MOST_NAMES } from '../../domain/checks/losses.js';
+import { foreign } from '../../domain/problems/problem.js';
+import { lossFinding } from '../../domain/problems/switchover/losses.js';
+import { addition } from '../../domain/problems/switchover/additions.js';
 
 /** Findings about what PostgreSQL does not replicate, and what a switchover therefore loses. */
 
@@ -15,8 +18,9 @@ export interface LossOptions {
 /** Makes a loss a notice if it is accepted, and otherwise adds how to accept it. */
 export function weighLoss(found: Finding, { acceptsLoss = false }: LossOptions): Finding {
   if (!isLoss(found)) return found;
-  if (acceptsLoss) return asNotice(found);
-  return { ...found, wayOut: `${found.wayOut}. To accept the loss this time, add --accept-loss` };
+  return acceptsLoss
+    ? asNotice(found)
+    : under(addition('loss-not-accepted', found.hosts, { loss: found }), found);
 }
 
 /** Without a login or a checkup, pgcm cannot tell what a move loses. */
@@ -25,28 +29,20 @@ export function blindFindings(primary: NodeFacts): readonly Finding[] {
   if (withoutRole === undefined) {
     const failure = checkupOf(primary)?.failure;
     if (failure === undefined) return [];
-    const text = `a switchover loses the replication slots of other programs, and pgcm could not look for any: ${failure}`;
-    return [finding('loss-unknown', primary.name, text, 'to look yourself, run: TABLE pg_replication_slots')];
+    return [lossFinding('slots-not-searched', primary.name, { error: foreign(failure) })];
   }
   // Without any role, pgcm works as pgsql-cluster-manager does, and could not read a lasting consent. See `no-role`.
   if (accessCause === undefined) return [];
-  const text =
-    'a switchover loses the rows of unlogged tables and the replication slots of other programs, and pgcm cannot log in to look for any';
   // A primary that admits nobody needs --force anyway, and a failover would lose the same.
-  return [
-    { ...finding('loss-unknown', primary.name, text, 'restore the logins first'), weight: 'overridable' },
-  ];
+  return [{ ...lossFinding('losses-need-login', primary.name), weight: 'overridable' }];
 }
 
 export function lostSlotFindings(facts: Facts, target: string): readonly Finding[] {
   const lost = slotsMissingOn(facts, target);
-  const wayOut =
-    'let the consumers read all changes first; afterwards, create the slots again with pg_create_logical_replication_slot, and drop them on the old primary. To keep a slot, see docs/logical-replication.md';
   return [
-    ...inParts(lost.filter(({ copied }) => !copied)).map((names) => {
-      const text = `a switchover to ${target} loses these logical replication slots, and their unread changes: ${names}`;
-      return finding('logical-slots', primaryNode(facts)?.name ?? '', text, wayOut);
-    }),
+    ...inParts(lost.filter(({ copied }) => !copied)).map((slots) =>
+      lossFinding('loses-logical-slots', primaryNode(facts)?.name ?? [], { slots, target }),
+    ),
     ...notReady(lost, target),
     ...lostPhysicalSlots(facts, target),
   ];
@@ -69,11 +65,7 @@ function lostPhysicalSlots(facts: Facts, target: string): readonly Finding[] {
   const lost = physicalOn(primary.name).filter(
     ({ name }) => !kept.has(name) && namesOf(name).every((one) => ownerOf(one, facts) === undefined),
   );
-  const wayOut = `to keep them, first run on ${target} for each: SELECT pg_create_physical_replication_slot('NAME', true). Afterwards, point the receiver to ${target}, and run on ${primary.name}: SELECT pg_drop_replication_slot('NAME')`;
-  return inParts(lost).map((names) => {
-    const text = `${target} lacks these physical replication slots, so it keeps no WAL for their receivers, and after a switchover they stay on ${primary.name}: ${names}`;
-    return finding('physical-slots', primary.name, text, wayOut);
-  });
+  return inParts(lost).map((slots) => lossFinding('loses-physical-slots', primary.name, { slots, target }));
 }
 
 /** For `pgcm status`. A missing copy never stands in the way of a failover. */
@@ -84,12 +76,9 @@ export function unreadySlotFindings(facts: Facts): readonly Finding[] {
 }
 
 function notReady(missing: readonly Slot[], member: string): readonly Finding[] {
-  const wayOut =
-    'a copy is ready soon after its consumer has confirmed new changes; if this lasts, see "A copy is not ready" in docs/logical-replication.md';
-  return inParts(missing.filter(({ copied }) => copied)).map((names) => {
-    const text = `this standby has no usable copy of these failover slots, so its promotion would lose them: ${names}`;
-    return finding('slot-not-ready', member, text, wayOut);
-  });
+  return inParts(missing.filter(({ copied }) => copied)).map((slots) =>
+    lossFinding('slot-copies-not-ready', member, { slots }),
+  );
 }
 
 /** The primary's logical slots of which this member has no usable copy. */
@@ -108,10 +97,10 @@ function slotsMissingOn(facts: Facts, member: string): readonly Slot[] {
 }
 
 /** A finding has a length limit, and every slot must be named. */
-function inParts(slots: readonly Slot[]): readonly string[] {
+function inParts(slots: readonly Slot[]): readonly (readonly string[])[] {
   const names = slots.map(({ name }) => name);
   return Array.from({ length: Math.ceil(names.length / MOST_NAMES) }, (_, part) =>
-    names.slice(part * MOST_NAMES, (part + 1) * MOST_NAMES).join(', '),
+    names.slice(part * MOST_NAMES, (part + 1) * MOST_NAMES),
   );
 }
 
@@ -122,57 +111,20 @@ export function lostBackupFindings(facts: Facts, target: string | undefined): re
     .flatMap((node) =>
       (valueOf(node.inspection)?.postgres?.senders ?? [])
         .filter(({ state }) => state === 'backup')
-        .map(({ name, address = 'this host' }) => {
-          const text = `a switchover aborts the base backup that ${name} is taking from ${address}`;
-          return notice('base-backup', node.name, text, 'wait for the backup, or repeat it afterwards');
-        }),
+        .map(({ name, address }) => lossFinding('aborts-base-backup', node.name, { name, address })),
     );
 }
 
 export function unloggedFindings(answer: NodeAnswer<UnloggedTables>, primary: string): readonly Finding[] {
-  const forGood = (patterns: string): string =>
-    `ALTER DATABASE ... SET ${ACCEPT_LOSS_SETTING} = '${patterns}'`;
   if (answer.kind === 'not-asked') return [];
-  if (answer.kind === 'failure') {
-    const why = answer.why === 'unsupported' ? 'pgcm on this member is too old for that' : answer.error;
-    const text = `a switchover empties unlogged tables, and pgcm could not look for any: ${why}`;
-    const wayOut =
-      "to look yourself, run in each database: SELECT relname FROM pg_class WHERE relpersistence = 'u'";
-    return [finding('loss-unknown', primary, text, wayOut)];
-  }
+  if (answer.kind === 'failure')
+    return [lossFinding('unlogged-not-searched', primary, { error: foreign(answer.error) })];
   const { names, count, skipped, sequences, unvacuumed } = answer.value;
-  const findings: Finding[] = [];
-  if (count > 0) {
-    const text = `a switchover loses all rows of these unlogged tables: ${some(names, count)}`;
-    const wayOut = `to keep the rows, first run: ALTER TABLE ... SET LOGGED. For tables that are only a cache, run once: ${forGood('SCHEMA.TABLE, ...')}`;
-    findings.push(finding('unlogged-tables', primary, text, wayOut));
-  }
-  if (sequences !== undefined) {
-    const text = `after a switchover, these unlogged sequences start again and repeat their values: ${some(sequences.names, sequences.count)}`;
-    findings.push(
-      finding(
-        'unlogged-sequences',
-        primary,
-        text,
-        'to keep their values, first run: ALTER SEQUENCE ... SET LOGGED',
-      ),
-    );
-  }
-  if (unvacuumed !== undefined) {
-    const text = `the new primary has its own statistics counters, so autovacuum forgets the many changed rows of these tables: ${some(unvacuumed.names, unvacuumed.count)}`;
-    findings.push(
-      notice(
-        'statistics',
-        primary,
-        text,
-        'afterwards, run on the new primary: vacuumdb --all --analyze-only',
-      ),
-    );
-  }
-  if (skipped.length > 0) {
-    const text = `a switchover empties unlogged tables, and pgcm could not look for any in these databases: ${some(skipped, skipped.length)}`;
-    const wayOut = `let pgcm's role log in to them, or raise health-check-timeout if they are slow. For a database whose unlogged tables do not matter, run once: ${forGood('*')}`;
-    findings.push(finding('loss-unknown', primary, text, wayOut));
-  }
-  return findings;
+  return [
+    count > 0 && lossFinding('loses-unlogged-rows', primary, { names, count }),
+    sequences !== undefined && lossFinding('resets-unlogged-sequences', primary, sequences),
+    unvacuumed !== undefined && lossFinding('loses-statistics', primary, unvacuumed),
+    skipped.length > 0 &&
+      lossFinding('databases-not-searched', primary, { names: skipped, count: skipped.length }),
+  ].filter((one) => one !== false);
 }

@@ -2,7 +2,9 @@ import type { NodeFacts } from '../node-facts.js';
 import { isEndpointOf } from '../absence.js';
 import { awayOf, isNative, labelOf, primariesOf, primaryNode, valueOf, type Facts } from '../observe.js';
 import { absenceFindings } from './absent.js';
-import { asNotice, finding, notice, type Finding } from '../../domain/checks/finding.js';
+import { asNotice, type Finding } from '../../domain/checks/finding.js';
+import { foreign } from '../../domain/problems/problem.js';
+import { nodeFinding } from '../../domain/problems/switchover/nodes.js';
 
 /** Checks that every node answers and is healthy. */
 export function nodeFindings(facts: Facts): readonly Finding[] {
@@ -49,25 +51,17 @@ function isDispensableStandby({ api, name, health: found }: NodeFacts, facts: Fa
 }
 
 function standbyDown({ name, health: found }: NodeFacts, facts: Facts): readonly Finding[] {
-  if (valueOf(facts.coordination)?.spec?.upgraded?.reserve === name) {
-    const text =
-      'this member keeps the old version. If only one other standby runs, readers get errors in a switchover';
-    return [notice('standby-down', name, text, 'to avoid that, first run: pgcm upgrade --finish')];
-  }
+  if (valueOf(facts.coordination)?.spec?.upgraded?.reserve === name)
+    return [asNotice(nodeFinding('reserve-stopped', name))];
   const primary = primaryNode(facts);
   const senders = (primary && valueOf(primary.inspection))?.postgres?.senders ?? [];
-  const why = valueOf(found)?.parts.find(({ healthy }) => !healthy)?.message ?? '';
-  if (!senders.some((sender) => sender.name === name)) {
-    const wayOut = isNative(facts) ? wayOutOfPostgres(why, true) : 'repair this standby';
-    return [notice('standby-down', name, `this standby does not work: ${why}`, wayOut)];
-  }
+  const error = foreign(valueOf(found)?.parts.find(({ healthy }) => !healthy)?.message ?? '');
+  if (!senders.some((sender) => sender.name === name))
+    return [asNotice(nodeFinding('spare-standby-broken', name, { error, isNative: isNative(facts) }))];
   // A switchover shuts down the old primary. This shutdown waits until every connected standby has confirmed the last
   // WAL, so a standby that hangs delays the switchover.
-  const text = `this standby is connected to the primary, but does not answer: ${why}. If this standby hangs, a failover makes clients wait for the whole wal_sender_timeout of the primary`;
-  return [finding('standby-down', name, text, 'repair this standby, or stop it')];
+  return [nodeFinding('spare-standby-hangs', name, { error })];
 }
-
-const seeLog = 'see the log of pgcm supervise on this node';
 
 function health(node: NodeFacts, native: boolean): readonly Finding[] {
   const subject = labelOf(node);
@@ -76,71 +70,44 @@ function health(node: NodeFacts, native: boolean): readonly Finding[] {
     const { error, why } = node.health;
     // If pgcm could not connect, `pgcm supervise` may just be restarting, which takes a second at most. So use the kind
     // `unreachable`: for this kind, a switchover retries its checks for a short time instead of failing at once.
-    const kind = why === 'restarting' ? 'unreachable' : 'no-answer';
-    const wayOut = `check that pgcm supervise runs on this host, and that the entry ${node.api.endpoint} in failover-api-endpoints is correct`;
-    return [finding(kind, subject, `the failover API of this host does not answer: ${error}`, wayOut)];
+    const code = why === 'restarting' ? 'node-api-unreachable' : 'node-api-silent';
+    return [nodeFinding(code, subject, { endpoint: node.api.endpoint, error: foreign(error) })];
   }
   const { healthy, parts } = node.health.value;
   const ill = parts.filter((part) => !part.healthy);
-  if (!healthy && ill.length === 0) {
-    return [
-      finding(
-        'unhealthy',
-        subject,
-        'supervise reports that this node is not healthy, but does not name the broken part',
-        seeLog,
-      ),
-    ];
-  }
+  if (!healthy && ill.length === 0) return [nodeFinding('node-unhealthy', subject)];
   // The finding `logins-fail` names the cause.
   const isShutOut = valueOf(node.inspection)?.postgres?.accessCause !== undefined;
   return ill
     .filter(({ part }) => !isShutOut || part !== 'postgres')
-    .map(({ part, message }) => {
-      const text = `${part}: ${message}`;
-      if (part === 'postgres' && node.api.isShared === true) {
-        return finding(
-          'unhealthy',
-          subject,
-          text,
-          'see the logs of the cluster manager and of PostgreSQL on this node',
-        );
-      }
-      if (part === 'postgres') return finding('unhealthy', subject, text, wayOutOfPostgres(message, native));
-      if (part !== 'pgbouncer')
-        return finding('unhealthy', subject, text, `repair the failed component; ${seeLog}`);
+    .map(({ part, message, isStopped }) => {
+      const error = foreign(message);
       // A failed PgBouncer affects only its own clients, so the operator may still start the switchover with --force.
-      return finding('bouncer-silent', subject, text, 'start PgBouncer on this node');
+      if (part === 'pgbouncer') return nodeFinding('node-bouncer-unhealthy', subject, { error });
+      if (part !== 'postgres') return nodeFinding('node-part-unhealthy', subject, { part, error });
+      const local = native ? 'native' : isStopped === true ? 'stopped' : 'running';
+      const server = node.api.isShared === true ? 'remote' : local;
+      return nodeFinding('node-postgres-unhealthy', subject, { server, error });
     });
-}
-
-function wayOutOfPostgres(message: string, native: boolean): string {
-  if (native) return 'to see what pgcm does with this PostgreSQL, and its last error, run: pgcm status';
-  return /ENOENT|ECONNREFUSED/.test(message)
-    ? 'PostgreSQL is not running on this node: start it through the cluster manager. See docs/troubleshooting.md for how to bring this node back'
-    : 'solve the problem that PostgreSQL reports. docs/manual-setup.md describes how to set up the database role for supervise (option postgres-user)';
 }
 
 function inspection(node: NodeFacts): readonly Finding[] {
   const subject = labelOf(node);
   if (node.inspection.kind === 'answer') {
-    return node.inspection.value.problems.map((text) => notice('not-known', subject, text, ''));
+    return node.inspection.value.problems.map((text) =>
+      asNotice(nodeFinding('node-partly-inspected', subject, { error: foreign(text) })),
+    );
   }
   // If the health check failed too, `health()` has already reported this node.
   if (node.inspection.kind === 'not-asked' || node.health.kind === 'failure') return [];
   const { error, why } = node.inspection;
-  const old = 'the program that answers on this node is too old: install the current pgcm supervise';
-  const text = `pgcm cannot find out whether a move of the primary is safe: ${error}`;
-  return [finding('not-inspected', subject, text, why === 'unsupported' ? old : seeLog)];
+  return [
+    nodeFinding('node-not-inspected', subject, { error: foreign(error), isTooOld: why === 'unsupported' }),
+  ];
 }
 
 function manager(node: NodeFacts, native: boolean): readonly Finding[] {
   const found = valueOf(node.inspection);
   if (found === undefined || found.manager !== undefined) return [];
-  if (native) {
-    const text = 'pgcm on this node cannot read the state of the cluster from etcd';
-    return [finding('manager-silent', labelOf(node), text, `check etcd; ${seeLog}`)];
-  }
-  const text = 'the cluster manager does not answer on this node';
-  return [finding('manager-silent', labelOf(node), text, 'start or repair the cluster manager on this node')];
+  return [nodeFinding(native ? 'node-without-etcd' : 'node-without-manager', labelOf(node))];
 }

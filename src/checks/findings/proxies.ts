@@ -1,13 +1,15 @@
-import { BOUNCER_GONE, type BouncerInspection } from '../../domain/checks/inspection.js';
+import type { BouncerInspection } from '../../domain/checks/inspection.js';
 import { isLeftOut, type CaChange, type HostReport } from '../../domain/operations/upkeep.js';
 import type { ProxyState, SeenProxy } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../../domain/spans.js';
 import { shortName } from '../absence.js';
 import { closedLoginFindings, pauseLimitFindings } from '../client-limits.js';
 import { labelOf, pausedProxies, valueOf, type Facts } from '../observe.js';
 import { isOnLostHost } from './absent.js';
-import { finding, notice, type Finding } from '../../domain/checks/finding.js';
+import { asNotice, type Finding } from '../../domain/checks/finding.js';
+import { foreign } from '../../domain/problems/problem.js';
+import { proxyFinding } from '../../domain/problems/switchover/proxies.js';
+import { withoutSubject } from '../../domain/checks/away.js';
 
 /**
  * Reports proxies that have an outdated route, find no primary, or cannot reach their PgBouncer. `isLeftover` returns
@@ -26,20 +28,22 @@ function livingProxies(facts: Facts): readonly ProxyState[] {
   return (valueOf(facts.proxies)?.proxies ?? []).filter((proxy) => !isOnLostHost(proxy, facts));
 }
 
-function stale({ id, host, route, error }: ProxyState, facts: Facts): readonly Finding[] {
-  const wayOut = error.includes(BOUNCER_GONE)
-    ? `start PgBouncer on ${host}, usually with: systemctl start pgbouncer`
-    : `see the log of pgcm proxy on ${host}`;
-  if (error !== '') return [finding('stale-proxy', id, error, wayOut)];
+function stale({ id, host, route, error, errorCode }: ProxyState, facts: Facts): readonly Finding[] {
+  const code = errorCode === 'bouncer-gone' ? 'proxy-bouncer-gone' : 'proxy-route-failed';
+  if (error !== '') return [proxyFinding(code, id, { host, error: foreign(error) })];
   const published = valueOf(facts.route);
   if (published?.kind !== 'route') return [];
   const { address, revision } = published.route;
   if (route?.revision === revision && route.address === address) return [];
-  const text =
-    route === undefined
-      ? 'this proxy has not sent its clients to any primary yet'
-      : `this proxy sends clients to ${route.address} (revision ${route.revision}), but the published primary is ${address} (revision ${revision})`;
-  return [finding('stale-proxy', id, text, wayOut)];
+  if (route === undefined) return [proxyFinding('proxy-without-route', id, { host })];
+  const own = { host, address: route.address, revision: String(route.revision) };
+  return [
+    proxyFinding('proxy-route-outdated', id, {
+      ...own,
+      published: address,
+      publishedRevision: String(revision),
+    }),
+  ];
 }
 
 /**
@@ -48,19 +52,15 @@ function stale({ id, host, route, error }: ProxyState, facts: Facts): readonly F
  */
 function holding({ id, host, hold }: ProxyState): readonly Finding[] {
   if (hold.kind === 'none') return [];
-  const text =
-    hold.kind === 'held'
-      ? 'the clients of this proxy wait, because the proxy finds no primary'
-      : 'the clients of this proxy get errors, because the proxy has found no primary for longer than hold-timeout';
-  const wayOut = `start a primary; if there is one already, the log of pgcm proxy on ${host} shows why the proxy does not reach it`;
-  return [finding('clients-held', id, `${text}: ${hold.why}`, wayOut)];
+  const code = hold.kind === 'held' ? 'proxy-holds-clients' : 'proxy-hold-over';
+  return [proxyFinding(code, id, { host, error: foreign(hold.why) })];
 }
 
 function silentBouncers(subject: string, bouncers: readonly BouncerInspection[]): readonly Finding[] {
   return bouncers
     .filter(({ error }) => error !== '')
     .map(({ name, error }) =>
-      finding('bouncer-silent', subject, `PgBouncer ${name}: ${error}`, 'start this PgBouncer'),
+      proxyFinding('bouncer-console-silent', subject, { name, error: foreign(error) }),
     );
 }
 
@@ -68,14 +68,7 @@ function silentBouncers(subject: string, bouncers: readonly BouncerInspection[])
 export function failedPauseFindings({ proxies }: Facts): readonly Finding[] {
   return (valueOf(proxies)?.proxies ?? []).flatMap(({ id, host, pause }) =>
     pause.kind === 'failed'
-      ? [
-          finding(
-            'pause-failed',
-            id,
-            `this proxy could not pause its clients: ${pause.error}`,
-            `see the log of pgcm proxy on ${host}`,
-          ),
-        ]
+      ? proxyFinding('proxy-pause-failed', id, { host, error: foreign(pause.error) })
       : [],
   );
 }
@@ -90,9 +83,7 @@ export function pauseFindings(
   const alone = nodesWithoutProxy(facts);
   const all = [...livingProxies(facts).map(({ id, bouncers }) => ({ subject: id, bouncers })), ...alone];
   return [
-    ...problems.map((text) =>
-      finding('unread-proxy', '', text, 'update and restart this proxy, or remove its key from etcd'),
-    ),
+    ...problems.map((text) => proxyFinding('proxy-record-unread', [], { error: foreign(text) })),
     ...alone.flatMap(({ subject, bouncers }) => silentBouncers(subject, bouncers)),
     ...all.flatMap(({ subject, bouncers }) => bouncers.flatMap((one) => settings(subject, one, expiry))),
     ...pauseLimitFindings(livingProxies(facts), expiry, isOutage),
@@ -102,23 +93,14 @@ export function pauseFindings(
 
 function settings(
   subject: string,
-  { name, sessionPooled, queryWaitTimeout = 0 }: BouncerInspection,
+  { name, sessionPooled: databases, queryWaitTimeout: limit = 0 }: BouncerInspection,
   expiry: Milliseconds | 'never',
 ): readonly Finding[] {
-  const findings: Finding[] = [];
-  if (sessionPooled.length > 0) {
-    const text = `PgBouncer ${name} uses session pooling for ${sessionPooled.join(', ')}, so a pause waits until the clients of these databases disconnect`;
-    findings.push(
-      finding('session-pooling', subject, text, 'set pool_mode = transaction for these databases'),
-    );
-  }
-  if (queryWaitTimeout > 0 && (expiry === 'never' || queryWaitTimeout < expiry)) {
-    const longest = expiry === 'never' ? 'no limit' : formatDuration(expiry);
-    const text = `PgBouncer ${name} disconnects clients that wait longer than its query_wait_timeout (${formatDuration(queryWaitTimeout)}), but a pause can last as long as pause-expiry (${longest})`;
-    const wayOut = 'raise query_wait_timeout, or lower pause-expiry';
-    findings.push(finding('query-wait-timeout', subject, text, wayOut));
-  }
-  return findings;
+  const isShort = limit > 0 && (expiry === 'never' || limit < expiry);
+  return [
+    ...(databases.length > 0 ? [proxyFinding('bouncer-pools-sessions', subject, { name, databases })] : []),
+    ...(isShort ? [proxyFinding('query-wait-below-pause', subject, { name, limit, expiry })] : []),
+  ];
 }
 
 /**
@@ -132,33 +114,15 @@ export function vanishedFindings(facts: Facts): readonly Finding[] {
   return unexplained.map(({ id, host, since }) => {
     const report = (facts.hosts && valueOf(facts.hosts))?.find(({ shutDown }) => shutDown?.proxy === id);
     if (report !== undefined) return hostOff(id, report, valueOf(facts.coordination)?.caChange);
-    const what = `this proxy on ${host || 'an unknown host'} is not registered now; it last registered at ${since || 'an unknown time'}`;
-    if (host === '' || !alone.has(shortName(host))) {
-      const text = `${what}; a switchover would not pause the clients of this proxy's PgBouncer`;
-      return notice(
-        'vanished-proxy',
-        id,
-        text,
-        `start this proxy; if it was removed for good, run: pgcm cleanup --forget-proxy ${id}`,
-      );
-    }
-    const text = `${what}; in a switchover, the clients of this proxy's PgBouncer would wait for the whole pause-expiry, because nothing would send them to the new primary`;
-    const wayOut = `start this proxy; if you now use another program to configure this PgBouncer, run: pgcm cleanup --forget-proxy ${id}`;
-    return finding('vanished-proxy', id, text, wayOut);
+    return host !== '' && alone.has(shortName(host))
+      ? proxyFinding('node-proxy-vanished', id, { host, since })
+      : asNotice(proxyFinding('proxy-vanished', id, { host, since }));
   });
 }
 
 function hostOff(proxy: string, report: HostReport, change: CaChange | undefined): Finding {
-  const wayOut =
-    change !== undefined && change.phase !== 'trust' && isLeftOut(change, report)
-      ? 'it has missed the new CA, and must join again: see docs/certificates.md'
-      : `if it is gone for good, run: pgcm remove ${proxy}`;
-  return notice(
-    'app-host-off',
-    proxy,
-    `this application host was shut down at ${report.shutDown?.at}`,
-    wayOut,
-  );
+  const hasMissedCa = change !== undefined && change.phase !== 'trust' && isLeftOut(change, report);
+  return proxyFinding('app-host-shut-down', proxy, { at: report.shutDown?.at ?? '', hasMissedCa });
 }
 
 export function vanishedProxies({ proxies, seen }: Facts): readonly SeenProxy[] {
@@ -188,22 +152,11 @@ function nodesWithoutProxy(facts: Facts): readonly {
  */
 export function leftoverPauses(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {
   const request = valueOf(facts.request);
-  const wayOut = 'run: pgcm cleanup';
+  const isLeft = request !== undefined && isLeftover(request.id);
   return [
-    ...(request !== undefined && isLeftover(request.id)
-      ? [
-          finding(
-            'leftover-request',
-            '',
-            `etcd still has a request to pause all clients, left by switchover ${request.id}`,
-            wayOut,
-          ),
-        ]
-      : []),
+    ...(isLeft ? [proxyFinding('leftover-pause-request', [], { run: request.id })] : []),
     ...pausedProxies(facts)
       .filter(({ run }) => isLeftover(run))
-      .map(({ id, run }) =>
-        finding('leftover-pause', '', `proxy ${id} still pauses its clients for switchover ${run}`, wayOut),
-      ),
+      .map(({ id, run }) => withoutSubject(proxyFinding('leftover-pause', id, { run }))),
   ];
 }

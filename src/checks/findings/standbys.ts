@@ -1,6 +1,5 @@
 import { isSameHost } from '../../domain/address.js';
 import type { TopologyMember, Topology } from '../../domain/cluster/topology.js';
-import { awayText } from '../../domain/checks/away.js';
 import type { PostgresInspection, WalSender } from '../../domain/checks/inspection.js';
 import { memberIn } from '../../domain/operations/spec.js';
 import {
@@ -15,7 +14,10 @@ import {
 } from '../observe.js';
 import { isSlowToPromote } from './checkups.js';
 import { drawbacksOf } from './rehearsal.js';
-import { finding, notice, type Finding } from '../../domain/checks/finding.js';
+import { asNotice, under, type Finding } from '../../domain/checks/finding.js';
+import { foreign, uncoded } from '../../domain/problems/problem.js';
+import { targetFinding } from '../../domain/problems/switchover/targets.js';
+import { addition, withTextOf } from '../../domain/problems/switchover/additions.js';
 
 export interface TargetOptions {
   /** The member to move the primary to. If undefined, pgcm picks any member that can take over safely. */
@@ -24,7 +26,7 @@ export interface TargetOptions {
   readonly maxLag: number;
 }
 
-type Problems = readonly Pick<Finding, 'kind' | 'text'>[];
+type Problems = readonly Finding[];
 
 /** A possible target, and the reasons why the primary must not be moved to this target now. */
 interface Candidate {
@@ -41,10 +43,7 @@ export function standbyFindings(facts: Facts, options: TargetOptions): readonly 
   const inspection = primary && valueOf(primary.inspection);
   // If the primary's node does not answer, another check reports the problem, so report nothing here.
   if (primary === undefined || inspection?.manager === undefined) return [];
-  if (inspection.postgres === undefined) {
-    const text = 'PostgreSQL on the primary does not answer, so its standbys are not known';
-    return [finding('no-sync-standby', primary.name, text, 'see the log of pgcm supervise')];
-  }
+  if (inspection.postgres === undefined) return [targetFinding('standbys-unknown', primary.name)];
   const candidates = candidatesOf(facts, options);
   return [
     ...targetFindings(candidates, options, primary.name),
@@ -78,33 +77,26 @@ function targetFindings(
   const others = safe(candidates);
   if (to === undefined) {
     if (others.length > 0) return [];
-    if (candidates.length > 0) return candidates.map(problemOf);
-    return [finding('no-sync-standby', '', 'the primary is the only member of the cluster', 'add a standby')];
+    return candidates.length > 0 ? candidates.flatMap(problemOf) : [targetFinding('target-missing', [])];
   }
   if (others.includes(to)) return [];
-  const choice =
-    others.length === 0
-      ? 'no member can take over safely now: start or repair a standby; to see the problems of each member, run: pgcm failover --dry-run'
-      : `members that can take over safely now: ${others.join(', ')}`;
   const chosen = candidates.find(({ name }) => name === to);
-  if (chosen !== undefined) return [{ ...problemOf(chosen), wayOut: choice }];
-  const text =
-    to === primary ? 'this member is already the primary' : 'the cluster has no member with this name';
-  return [finding('not-a-candidate', to, text, choice)];
+  if (chosen === undefined)
+    return [targetFinding(to === primary ? 'target-is-primary' : 'target-unknown', to, { safe: others })];
+  return problemOf(chosen).map((one) => under(addition('target-was-named', to, { safe: others }), one));
 }
 
-const waysOut: Readonly<Record<string, string>> = {
-  lag: 'wait until this standby has caught up, or raise max-lag',
-  'stale-walsender': 'repair this standby, or terminate its connection on the primary (pg_terminate_backend)',
-  'no-sync-standby':
-    'pgcm moves the primary only to a standby that streams and has every commit: repair this standby first',
-  unfit: 'repair this standby first; for the details, run: pgcm status',
-  'not-a-candidate': 'choose another member, or configure the cluster manager to allow this one',
-};
-
-function problemOf({ name, problems }: Candidate): Finding {
-  const kind = problems[0]?.kind ?? 'no-sync-standby';
-  return finding(kind, name, problems.map(({ text }) => text).join('; '), waysOut[kind] ?? '');
+/** The first problem of the candidate, with the codes and the texts of all. */
+function problemOf({ name, problems: all }: Candidate): readonly Finding[] {
+  const reasons = all.map(({ code }) => code);
+  return all
+    .slice(0, 1)
+    .map((first) =>
+      withTextOf(addition('target-has-problems', name, { all }), {
+        ...first,
+        values: { ...first.values, reasons },
+      }),
+    );
 }
 
 /** All members except the primary, as the primary's node sees them. Members with the fewest problems come first. */
@@ -117,63 +109,52 @@ function candidatesOf(facts: Facts, { to, maxLag }: TargetOptions): readonly Can
   const isShutOut = postgres?.accessCause !== undefined;
   return members
     .map((member): Candidate => {
-      const away = awayOf(facts, member.name);
-      if (away !== undefined) {
-        const text = `${awayText(away)} (to bring it back, ${away.wayOut})`;
-        return { name: member.name, problems: [{ kind: 'no-sync-standby', text }] };
-      }
+      const { name } = member;
+      const away = awayOf(facts, name);
+      if (away !== undefined) return { name, problems: [targetFinding('target-away', name, { why: away })] };
       // Before a handover, pgcm makes the standby that the administrator has named synchronous.
       const mustBeSync = asyncTargets !== true && !(handsOver === true && to !== undefined && !isShutOut);
-      const why = member.barred ?? barredBySpec(member.name, facts);
-      const barred: Problems = why === undefined ? [] : [{ kind: 'not-a-candidate', text: why }];
-      const inManager: Problems = managerProblems(member, mustBeSync).map((text) => ({
-        kind: 'no-sync-standby',
-        text,
-      }));
-      const itself: Problems = ownProblems(member.name, postgres, facts).map((text) => ({
-        kind: 'no-sync-standby',
-        text,
-      }));
-      const atPrimary = isShutOut
-        ? []
-        : problemsAtPrimary(member.name, postgres, facts, { maxLag, mustBeSync });
-      return {
-        name: member.name,
-        problems: [...barred, ...inManager, ...atPrimary, ...itself, ...unfitness(member.name, facts)],
-      };
+      const problems = [
+        ...bars(member, facts),
+        ...managerProblems(member, mustBeSync),
+        ...(isShutOut ? [] : problemsAtPrimary(name, postgres, facts, { maxLag, mustBeSync })),
+        ...ownProblems(name, postgres, facts),
+        ...unfitness(name, facts),
+      ];
+      return { name, problems };
     })
     .sort((a, b) => a.problems.length - b.problems.length);
 }
 
-function barredBySpec(name: string, { coordination }: Facts): string | undefined {
+function bars({ name, barred }: TopologyMember, { coordination }: Facts): Problems {
+  if (barred !== undefined) return [targetFinding('target-barred', name, { why: uncoded(barred) })];
   const { priority, maintenance } = memberIn(valueOf(coordination)?.spec, name);
-  if (maintenance) return `this member is in maintenance (to end that: pgcm maintenance off ${name})`;
-  return priority === 0
-    ? `this member has priority 0 (to change that: pgcm member set ${name} priority=50)`
-    : undefined;
+  if (maintenance) return [targetFinding('target-in-maintenance', name)];
+  return priority === 0 ? [targetFinding('target-without-priority', name)] : [];
 }
 
 /** Why a promotion of this standby would fail, or would leave a primary that accepts no commits. */
 function unfitness(name: string, facts: Facts): Problems {
   const node = facts.nodes.find((one) => one.name === name);
   const errors = (node && checkupOf(node)?.server?.configErrors) ?? [];
-  const text =
-    reportOf(facts, name)?.unfit ??
-    (errors.some(({ prevents }) => prevents === 'reload')
-      ? 'PostgreSQL on this member ignores reloads, because its configuration has an error'
-      : undefined);
-  return text === undefined ? [] : [{ kind: 'unfit', text }];
+  const unfit = reportOf(facts, name)?.unfit;
+  if (unfit !== undefined) return [targetFinding('target-unfit', name, { why: uncoded(unfit) })];
+  return errors.some(({ prevents }) => prevents === 'reload')
+    ? [targetFinding('target-ignores-reloads', name)]
+    : [];
 }
 
 /** The problems that the cluster manager reports about this member. */
 function managerProblems(
-  { online, unclean, role, syncState }: TopologyMember,
+  { name, online, unclean, role, syncState }: TopologyMember,
   mustBeSync: boolean,
-): readonly string[] {
-  if (!online) return ['this member is offline'];
-  if (unclean) return ['the cluster manager reports this member as unclean'];
-  if (role !== 'standby') return [`the role of this member is ${role}, not standby`];
-  return syncState === 'sync' || !mustBeSync ? [] : [`this standby is not synchronous (${syncState})`];
+): Problems {
+  if (!online) return [targetFinding('target-offline', name)];
+  if (unclean) return [targetFinding('target-unclean', name)];
+  if (role !== 'standby') return [targetFinding('target-wrong-role', name, { role })];
+  return syncState === 'sync' || !mustBeSync
+    ? []
+    : [targetFinding('target-not-synchronous', name, { state: syncState })];
 }
 
 /**
@@ -194,50 +175,35 @@ function problemsAtPrimary(
   );
   if (sender !== undefined) return senderProblems(sender, needs);
   const [other] = named;
-  const text =
-    other === undefined
-      ? 'this standby is not connected to the primary'
-      : `a standby with this member's name connects from ${other.address ?? 'another address'}, not from this member's address ${address ?? ''}`;
-  return [{ kind: 'no-sync-standby', text }];
+  if (other === undefined) return [targetFinding('target-disconnected', name)];
+  return [targetFinding('target-name-taken', name, { from: other.address, address })];
 }
 
 function senderProblems(
-  { state, syncState, lag, stale }: WalSender,
+  { name, state, syncState, lag, stale }: WalSender,
   { maxLag, mustBeSync }: { readonly maxLag: number; readonly mustBeSync: boolean },
 ): Problems {
-  const problems: Problems[number][] = [];
-  if (state !== 'streaming') {
-    problems.push({ kind: 'no-sync-standby', text: `this standby is not streaming (state ${state})` });
-  }
-  if (mustBeSync && syncState !== 'sync' && syncState !== 'quorum') {
-    problems.push({ kind: 'no-sync-standby', text: `commits do not wait for this standby (${syncState})` });
-  }
-  if (stale !== undefined) {
-    problems.push({ kind: 'stale-walsender', text: `the connection of this standby is stale: ${stale}` });
-  }
-  if (lag === undefined)
-    problems.push({ kind: 'lag', text: 'this standby has not reported how much WAL it has' });
-  else if (lag > maxLag) {
-    problems.push({
-      kind: 'lag',
-      text: `this standby lags by ${lag} bytes, more than max-lag (${maxLag} bytes)`,
-    });
-  }
+  const problems: Finding[] = [];
+  if (state !== 'streaming') problems.push(targetFinding('target-not-streaming', name, { state }));
+  if (mustBeSync && syncState !== 'sync' && syncState !== 'quorum')
+    problems.push(targetFinding('target-not-awaited', name, { state: syncState }));
+  if (stale !== undefined) problems.push(targetFinding('target-sender-stale', name, { why: foreign(stale) }));
+  if (lag === undefined) problems.push(targetFinding('target-lag-unknown', name));
+  else if (lag > maxLag) problems.push(targetFinding('target-lags', name, { lag, maxLag }));
   return problems;
 }
 
 /** The problems that the standby's own PostgreSQL reports. */
-function ownProblems(name: string, primary: PostgresInspection | undefined, facts: Facts): readonly string[] {
+function ownProblems(name: string, primary: PostgresInspection | undefined, facts: Facts): Problems {
   const node = facts.nodes.find((one) => one.name === name);
-  if (node === undefined) return [`pgcm cannot ask this member whether it is a standby: ${whyNoApi(facts)}`];
+  if (node === undefined)
+    return [targetFinding('target-without-api', name, { why: uncoded(whyNoApi(facts)) })];
   const own = valueOf(node.inspection)?.postgres;
-  if (own === undefined) return ['PostgreSQL on this member does not answer'];
-  if (!own.inRecovery) return ['PostgreSQL on this member reports that it is not a standby'];
-  if (!own.receiving) return ['PostgreSQL on this member reports that it receives no WAL'];
+  if (own === undefined) return [targetFinding('target-silent', name)];
+  if (!own.inRecovery) return [targetFinding('target-not-in-recovery', name)];
+  if (!own.receiving) return [targetFinding('target-not-receiving', name)];
   return primary !== undefined && own.systemIdentifier !== primary.systemIdentifier
-    ? [
-        'this member belongs to another cluster: its system identifier differs from the system identifier of the primary',
-      ]
+    ? [targetFinding('target-of-other-cluster', name)]
     : [];
 }
 
@@ -246,16 +212,10 @@ function ownProblems(name: string, primary: PostgresInspection | undefined, fact
  * primary waits for every walsender. So a stale walsender delays the shutdown by up to a minute. In a handover, pgcm
  * terminates it after a short time.
  */
-function staleSenders({ senders }: PostgresInspection, { handsOver }: Topology): readonly Finding[] {
+function staleSenders({ senders }: PostgresInspection, { handsOver = false }: Topology): readonly Finding[] {
   return senders.flatMap(({ name, address, stale }) => {
     if (stale === undefined) return [];
-    const from = address === undefined ? '' : ` from ${address}`;
-    const found = `this replication connection${from} is stale: ${stale}`;
-    if (handsOver === true)
-      return [notice('stale-walsender', name, `${found}; clients may wait a little longer`, '')];
-    const text = `${found}; in a failover, the old primary would wait for this connection before it stops`;
-    const wayOut =
-      'repair the server that uses this connection, or terminate the connection on the primary (pg_terminate_backend)';
-    return [finding('stale-walsender', name, text, wayOut)];
+    const found = targetFinding('sender-stale', name, { why: foreign(stale), address, handsOver });
+    return [handsOver ? asNotice(found) : found];
   });
 }

@@ -1,13 +1,14 @@
 import type { OpenTransaction, PostgresInspection } from '../../domain/checks/inspection.js';
-import { describeBackend } from '../../domain/checks/open-transaction.js';
-import { quoteStatement } from '../../domain/checks/statements.js';
 import type { Limit, Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../../domain/spans.js';
-import { formatSize } from '../../util/text/sizes.js';
 import { primaryNode, valueOf, type Facts } from '../observe.js';
 import { sessionPids } from './endpoints.js';
-import { finding, notice, type Finding } from '../../domain/checks/finding.js';
+import { asNotice, type Finding } from '../../domain/checks/finding.js';
 import { spanOf } from '../../util/time/limits.js';
+import { foreign } from '../../domain/problems/problem.js';
+import { clientFinding } from '../../domain/problems/switchover/clients.js';
+import { isIdleInTransaction } from '../../util/text/sql-activity.js';
+
+export { describeTransaction } from '../../domain/problems/switchover/clients.js';
 
 export interface BlockerOptions {
   /** How long pgcm waits for long transactions to end before it pauses the clients. */
@@ -59,21 +60,10 @@ function withoutRole(
   node: string,
 ): readonly Finding[] {
   if (why === undefined || accessCause !== undefined) return [];
-  const size =
-    writtenLately === undefined
-      ? ''
-      : `, up to ${formatSize(Math.ceil(writtenLately / MEGABYTE) * MEGABYTE)}`;
-  const text =
-    `pgcm cannot query PostgreSQL on this member (${why}). So pgcm does not see open transactions, and cannot run ` +
-    'CHECKPOINT before the pause. In a switchover, clients wait until the old primary has written its ' +
-    `changed pages${size}. pgcm also cannot warn of logical slots and unlogged tables, which a switchover loses`;
-  const wayOut =
-    'create a PostgreSQL role for pgcm as described in docs/manual-setup.md, and set postgres-password-file for supervise';
-  const weigh = (writtenLately ?? 0) > LONG_CHECKPOINT ? finding : notice;
-  return [weigh('no-role', node, text, wayOut)];
+  const megabytes = writtenLately === undefined ? undefined : Math.ceil(writtenLately / 1_024 ** 2);
+  const found = clientFinding('switchover-without-role', node, { error: foreign(why), megabytes });
+  return [(writtenLately ?? 0) > LONG_CHECKPOINT ? found : asNotice(found)];
 }
-
-const MEGABYTE = 1_024 ** 2;
 
 /**
  * A transaction that is older than the time that pgcm would wait for it is not expected to end, and needs --force.
@@ -85,30 +75,15 @@ export function blockersAmong(
   node: string,
   sessions: ReadonlySet<number>,
 ): readonly Finding[] {
-  return transactions.flatMap((transaction) => {
-    const { age, state, pid } = transaction;
-    const what = describeTransaction(transaction);
-    if (terminateBlockers !== undefined && age >= terminateBlockers) {
-      return [notice('blocker', node, `${what}: pgcm will end this transaction before the pause`, '')];
-    }
-    const idle =
-      state.startsWith('idle in transaction') && age >= Math.min(MAX_IDLE_AGE, spanOf(pauseTimeout));
-    if (!idle && age < spanOf(pauseTimeout)) return [];
-    if (sessions.has(pid)) {
-      const text = `${what}: the switchover will wait at most ${formatDuration(quietTimeout)} for this session, and then abort its transaction`;
-      return [notice('blocker', node, text, 'to wait longer, raise --quiet-timeout')];
-    }
-    if (age < Math.max(quietTimeout, spanOf(pauseTimeout))) {
-      return [notice('blocker', node, `${what}: the switchover will wait for this transaction`, '')];
-    }
-    const text = `${what}: the pause would wait for this transaction, for at most pause-timeout (${formatDuration(spanOf(pauseTimeout))})`;
-    const wayOut = `wait until the transaction ends, or end it with pg_terminate_backend(${pid}), or use --terminate-blockers`;
-    return [finding('blocker', node, text, wayOut)];
+  const limit = spanOf(pauseTimeout);
+  return transactions.flatMap((open) => {
+    const { age, state, pid } = open;
+    if (terminateBlockers !== undefined && age >= terminateBlockers)
+      return asNotice(clientFinding('blocker-to-terminate', node, open));
+    if (age < (isIdleInTransaction(state) ? Math.min(MAX_IDLE_AGE, limit) : limit)) return [];
+    if (sessions.has(pid))
+      return asNotice(clientFinding('blocker-in-session', node, { ...open, limit: quietTimeout }));
+    if (age < Math.max(quietTimeout, limit)) return asNotice(clientFinding('blocker-awaited', node, open));
+    return clientFinding('blocker-too-old', node, { ...open, limit });
   });
-}
-
-/** A stored text keeps all of this but the statement: see `withoutStatements`. */
-export function describeTransaction(transaction: OpenTransaction): string {
-  const { age, state, query } = transaction;
-  return `${describeBackend(transaction)} has had a transaction open for ${formatDuration(Math.round(age))}, ${state}: ${quoteStatement(query)}`;
 }

@@ -87,11 +87,11 @@ export interface NodeInspection {
   readonly manager: ManagerInspection | undefined;
   readonly postgres: PostgresInspection | undefined;
   readonly bouncers: readonly BouncerInspection[];
-  /** Missing if the node runs version 0.1.0 or older, or has no login for PostgreSQL. */
+  /** Missing if the node has no login for PostgreSQL. */
   readonly checkup?: Checkup | undefined;
   /** What could not be found out, and why. */
   readonly problems: readonly string[];
 }
 
-/** Part of a proxy's error if nothing listens on PgBouncer's socket. Earlier releases write these words too. */
+/** Part of a proxy's error if nothing listens on PgBouncer's socket. 0.6.0 looks for these words, and writes no code. */
 export const BOUNCER_GONE = 'check that this PgBouncer runs';

@@ -38,14 +38,3 @@ export function textOfServer({ message, code = '', where = '', routine = '' }: S
   const isPlain = OF_THE_SERVER.test(code) || (OF_NAMES.test(code) && where === '');
   return isPlain && !RAISED.test(routine) ? message : marked(message);
 }
-
-/** A log has no SQLSTATE, so only these English messages count as harmless. */
-const LOGGED_WITH_NAMES =
-  /^(duplicate key value violates|new row (for relation|violates)|null value in column|logical replication |could not |permission denied|terminating |canceling |deadlock detected)|^[\w -]+ "?[\w.]+"?(\([\w ,.[\]]*\))? does not exist$/;
-
-/** For an error in the output of a program, or in the log. @param context its line CONTEXT, if there is one */
-export function textOfLog(message: string, context = ''): string {
-  return LOGGED_WITH_NAMES.test(message) && !/\bfunction\b|COPY .*, column /i.test(context)
-    ? message
-    : marked(message);
-}

@@ -40,12 +40,12 @@ export interface PauseRequest {
   readonly timeout: Milliseconds;
   /**
    * A switchover can try several times to pause the clients. It counts its attempts from 1. Each attempt has its own
-   * `duration`. Older versions make one attempt, and omit this field.
+   * `duration`.
    */
   readonly attempt?: number | undefined;
   /**
    * If set, only the proxies with these ids pause. The others follow when the same attempt is written without this
-   * field. Older versions pause at once.
+   * field.
    */
   readonly only?: readonly string[] | undefined;
   /** Set in phase `pause` once the move is certain. The proxies then close the sessions of their session endpoints. */
@@ -113,20 +113,13 @@ export interface ProxyState {
   readonly clientsWaiting: number;
   /** The longest time that a client waited during the last completed pause. */
   readonly longestWait: Milliseconds;
-  /** Whether the proxy knows `PauseRequest.attempt`. Older versions pause only once for each switchover. */
-  readonly repeatsPauses?: boolean | undefined;
   /** The end of the certificate with which the proxy logs in to etcd. */
   readonly certificateExpires?: string | undefined;
-  /** Whether the proxy knows `PauseRequest.isOutage`. */
-  readonly knowsOutage?: boolean | undefined;
-  /** Whether the proxy knows `ImportedDatabase.sourceName`. */
-  readonly knowsSourceNames?: boolean | undefined;
   /** Why the proxy cannot follow an import, or ''. */
   readonly importError?: string | undefined;
   /** Set once the clients that a switchover had paused have been served. */
   readonly waits?: ProxyWaits | undefined;
   readonly bouncers: readonly BouncerInspection[];
-  /** Older versions omit the fields from here to `preparesStatements`. */
   readonly endpoints?: readonly EndpointState[] | undefined;
   /** Exact in the answer to a pause request. At other times, it can be some seconds old. */
   readonly backends?: ProxyBackends | undefined;
@@ -148,10 +141,11 @@ export interface ProxyState {
   readonly packetRuleError?: string | undefined;
   /** False if a PgBouncer with transaction pooling cannot pool prepared statements. */
   readonly preparesStatements?: boolean | undefined;
-  /** Older versions do not rehearse. */
   readonly rehearsal?: ProxyRehearsal | undefined;
   /** The current error, or an empty string if there is none. */
   readonly error: string;
+  /** With an `error`: `bouncer-gone` if nothing listens on a PgBouncer's socket, or else `route-failed`. */
+  readonly errorCode?: string | undefined;
 }
 
 /** A proxy that has registered in etcd at least once. It may no longer be running. */
@@ -197,12 +191,16 @@ export interface SwitchoverReport {
   readonly outcome: string;
   /** The exit status of `pgcm failover`. */
   readonly status: number;
+  /** Which result `message` describes. Reports of 0.6.0 have none. */
+  readonly code?: string | undefined;
   /** The result, and the state of the cluster afterwards. */
   readonly message: string;
   readonly from: { readonly name: string; readonly address: string } | undefined;
   readonly to: { readonly name: string; readonly address: string } | undefined;
   readonly steps: readonly StepReport[];
   readonly findings: readonly Finding[];
+  /** The positions in `findings` of those that have refused the switchover. */
+  readonly refusedBy?: readonly number[] | undefined;
   /** Whether the switchover was started with --force. */
   readonly forced: boolean;
   /** The time from the start of the last pause until all clients had resumed, or 0 if no client was paused. */

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
-import { finding, notice, type Finding } from '../../domain/checks/finding.js';
+import type { Finding } from '../../domain/checks/finding.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
@@ -7,6 +7,7 @@ import { Cib, type CibConstraint } from './cib.js';
 import { requestXml, type Followers } from './moves.js';
 import { isPromotedRole, readPlan, type PlannedAction, type SchedulerPlan } from './plan.js';
 import type { PacemakerTools } from './tools.js';
+import { pacemakerFinding } from './explain/wording.js';
 
 export type ForecastTools = Pick<PacemakerTools, 'cib' | 'schedule' | 'outcome'>;
 
@@ -25,7 +26,7 @@ interface LastForecast {
 /** The check of a switchover precedes its pause by a checkpoint. Clients need not wait for a second forecast. */
 const VALID_FOR: Milliseconds = 10 * 60_000;
 
-/** A refusal without its cause is better than none in time. Without a recent forecast, paused clients wait for one. */
+/** The search for the blocking constraint stops after `cause`, and the refusal then does not name it. Without a recent forecast, paused clients wait for one. */
 const LIMITS = { cause: 3_000, inPause: 1_000 } satisfies Record<string, Milliseconds>;
 
 /** The search for the cause of a refusal runs the scheduler once for each constraint. */
@@ -59,7 +60,10 @@ export class Forecaster {
     // A plain request has always been accepted, and the old primary may not become promotable again. So this only warns.
     const isPlain = way.followers === undefined && cib.constraints.length > 0;
     const returns = isPlain && (await this.#returns(cib, cib.constraints, member, way, signal));
-    return [...effectsOf(way.plan), ...(returns ? [mayReturn(member)] : [])];
+    return [
+      ...effectsOf(way.plan),
+      ...(returns ? [pacemakerFinding('pacemaker-may-move-back', [], { target: member })] : []),
+    ];
   }
 
   /** Never throws: without a forecast, the request has no followers. */
@@ -138,27 +142,12 @@ export class Forecaster {
   }
 
   async #refusal(cib: Cib, member: string, signal: AbortSignal): Promise<Finding> {
-    const text = `Pacemaker would not move the primary to ${member}, or not keep it there`;
     const causes = await runWithDeadline('finding the cause', this.#causeLimit, signal, (on) =>
       this.#causes(cib, member, on),
     ).catch(() => []);
-    if (causes.length === 0)
-      return finding(
-        'move-blocked',
-        '',
-        text,
-        'to see the scores of the nodes, run: crm_simulate --live-check --show-scores',
-      );
-    const named = causes.map(({ kind, id, resources }) => {
-      const ids = [...new Set(resources.map((one) => one.id))].join(', ');
-      return `the ${kind} constraint ${id}${ids && ` (of ${ids})`}`;
-    });
-    return finding(
-      'move-blocked',
-      '',
-      `${text}, because of ${named.join(' and ')}`,
-      `check that these resources are managed and may run on ${member}, and have no failure there, and no preference or stickiness against the move: crm_simulate --live-check --show-scores --show-failcounts`,
-    );
+    return causes.length === 0
+      ? pacemakerFinding('pacemaker-refuses-move', [], { target: member })
+      : pacemakerFinding('pacemaker-constraints-block', [], { target: member, causes });
   }
 
   /** The constraints without which the move would work. Empty if it would not work without any. */
@@ -193,18 +182,7 @@ function colocatedWithPrimary(
   return [...new Set(ids.map(({ id }) => id))];
 }
 
-function mayReturn(member: string): Finding {
-  const text = `after the switchover, Pacemaker may move the primary away from ${member} again, without a pause, because the constraints prefer another node. To list them, run: cibadmin --query --scope constraints`;
-  return notice('moves-along', '', text);
-}
-
 function effectsOf(plan: SchedulerPlan): readonly Finding[] {
-  const others = plan.others.filter(({ isBlocked }) => !isBlocked);
-  const describe = ({ action, resource, from, node }: PlannedAction): string =>
-    action === 'move'
-      ? `move ${resource} from ${from ?? '?'} to ${node}`
-      : `${action} ${resource} on ${node}`;
-  return others.length === 0
-    ? []
-    : [notice('moves-along', '', `with the primary, Pacemaker will ${others.map(describe).join(', ')}`)];
+  const actions = plan.others.filter(({ isBlocked }) => !isBlocked);
+  return actions.length === 0 ? [] : [pacemakerFinding('pacemaker-moves-along', [], { actions })];
 }

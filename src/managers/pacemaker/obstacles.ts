@@ -1,10 +1,12 @@
-import { hasLockFile, LOCK_FILE } from './agent.js';
+import { hasLockFile } from './agent.js';
 import type { LocationConstraint, NodePreference } from './constraints.js';
 import { primitiveOf, type CrmMon, type MonFailure, type MonInstance, type MonNode } from './crm-mon.js';
 import { switchoverOf } from './moves.js';
 import { IDLE } from './tools.js';
-import { awayNotice } from '../../domain/checks/away.js';
-import { finding, type Finding } from '../../domain/checks/finding.js';
+import { withoutSubject } from '../../domain/checks/away.js';
+import { asNotice, type Finding } from '../../domain/checks/finding.js';
+import { foreign } from '../../domain/problems/problem.js';
+import { pacemakerFinding, type NodeAbsence } from './explain/wording.js';
 
 /** The state of Pacemaker at one moment. */
 export interface PacemakerSituation {
@@ -40,7 +42,7 @@ export function obstaclesOf(situation: PacemakerSituation): readonly Finding[] {
     ...failedActions(situation),
     ...pendingActions(situation),
     ...preferencesOfOthers(situation),
-  ];
+  ].map(withoutSubject);
 }
 
 /**
@@ -51,68 +53,28 @@ export function obstaclesOf(situation: PacemakerSituation): readonly Finding[] {
  */
 function* unsupportedAgent({ mon }: PacemakerSituation): Generator<Finding> {
   const agent = mon.instances.map((i) => i['@resource_agent']).find((name) => name.endsWith(':pgsqlms'));
-  if (agent === undefined) return;
-  yield finding(
-    'unsupported-agent',
-    '',
-    `PostgreSQL is run by the resource agent ${agent} (PAF), which pgcm does not support`,
-    'use ocf:pgcm:postgresql or ocf:heartbeat:pgsql, or move the primary as the documentation of PAF describes',
-  );
+  if (agent !== undefined) yield pacemakerFinding('pacemaker-agent-paf', [], { agent });
 }
 
 function* maintenance({ mon, resource }: PacemakerSituation): Generator<Finding> {
   const options = mon.summary.cluster_options;
-  const found = (text: string, wayOut: string): Finding => finding('maintenance', '', text, wayOut);
   // Such an instance is unmanaged too, but is-managed does not change that.
   const isOnNodeInMaintenance = (i: MonInstance): boolean =>
     mon.nodes.some((node) => node['@maintenance'] && isOn(i, node));
-  if (options?.['@maintenance-mode'] === true) {
-    yield found(
-      'the cluster is in maintenance mode: Pacemaker does not start, stop or move anything',
-      'run: crm_attribute --name maintenance-mode --delete',
-    );
-  } else if (!mon.managed || mon.instances.some((i) => !i['@managed'] && !isOnNodeInMaintenance(i))) {
-    yield found(
-      `${resource} is unmanaged: Pacemaker does not move it`,
-      `run: crm_resource --resource ${resource} --meta --set-parameter is-managed --parameter-value true`,
-    );
-  }
-  if (options?.['@stop-all-resources'] === true) {
-    yield found(
-      'stop-all-resources is set: Pacemaker stops all resources, including PostgreSQL',
-      'run: crm_attribute --name stop-all-resources --delete',
-    );
-  }
+  if (options?.['@maintenance-mode'] === true) yield pacemakerFinding('pacemaker-maintenance', []);
+  else if (!mon.managed || mon.instances.some((i) => !i['@managed'] && !isOnNodeInMaintenance(i)))
+    yield pacemakerFinding('pacemaker-unmanaged', [], { resource });
+  if (options?.['@stop-all-resources'] === true) yield pacemakerFinding('pacemaker-stops-all', []);
   for (const node of mon.nodes) {
-    const name = node['@name'];
-    if (node['@maintenance']) {
-      yield found(
-        `${name} is in maintenance mode`,
-        `run: crm_attribute --node ${name} --name maintenance --delete`,
-      );
-    }
-    const standby = standbyMode(node);
-    if (standby !== undefined && runsPostgres(node, mon)) {
-      yield found(
-        `${name} is ${standby.how}, but PostgreSQL still runs there`,
-        `wait until Pacemaker has stopped it, or ${standby.wayBack}`,
-      );
-    }
+    if (node['@maintenance']) yield pacemakerFinding('pacemaker-node-maintenance', node['@name']);
+    const [cause] = standbyMode(node);
+    if (cause !== undefined && runsPostgres(node, mon))
+      yield pacemakerFinding('pacemaker-node-leaving', node['@name'], { cause });
   }
 }
 
-function standbyMode(node: MonNode): { readonly how: string; readonly wayBack: string } | undefined {
-  const name = node['@name'];
-  if (node['@standby_onfail']) {
-    return {
-      how: 'in standby mode, because an action failed on this node',
-      wayBack: `find and fix the cause, then run: crm_resource --cleanup --node ${name}`,
-    };
-  }
-  return node['@standby']
-    ? { how: 'in standby mode', wayBack: `run: crm_standby --node ${name} --delete` }
-    : undefined;
-}
+const standbyMode = (node: MonNode): readonly NodeAbsence[] =>
+  node['@standby_onfail'] ? ['standby-onfail'] : node['@standby'] ? ['standby'] : [];
 
 const isOn = ({ node: hosts }: MonInstance, node: MonNode): boolean =>
   hosts.some((host) => host['@name'] === node['@name']);
@@ -122,62 +84,42 @@ const runsPostgres = (node: MonNode, { instances }: CrmMon): boolean =>
 
 /** The nodes that are in standby mode or offline, once Pacemaker is sure that PostgreSQL is down there. */
 function* awayNodes({ mon }: PacemakerSituation): Generator<Finding> {
-  const ifPrimary = hasLockFile(mon)
-    ? `. If it left as the primary, ${LOCK_FILE} keeps PostgreSQL down: see "With the stock agent" in docs/pacemaker.md`
-    : '';
   for (const node of mon.nodes) {
     if (node['@unclean'] || node['@pending'] || runsPostgres(node, mon)) continue;
-    const name = node['@name'];
-    const offline = node['@online']
-      ? undefined
-      : { how: 'offline', wayBack: `start ${name}, or run there: systemctl start corosync pacemaker` };
-    const causes = [offline ?? [], standbyMode(node) ?? []].flat();
+    const causes: readonly NodeAbsence[] = node['@online']
+      ? standbyMode(node)
+      : ['offline', ...standbyMode(node)];
     if (causes.length === 0) continue;
-    yield awayNotice(
-      name,
-      `${causes.map(({ how }) => how).join(' and ')}: Pacemaker runs no resources on this node`,
-      causes.map(({ wayBack }) => wayBack).join('; then ') + ifPrimary,
+    yield asNotice(
+      pacemakerFinding('pacemaker-node-away', node['@name'], { causes, hasLockFile: hasLockFile(mon) }),
     );
   }
 }
 
 function* uncleanNodes({ mon }: PacemakerSituation): Generator<Finding> {
-  for (const node of mon.nodes) {
-    if (!node['@unclean']) continue;
-    yield finding(
-      'unclean-node',
-      '',
-      `${node['@name']} is unclean: PostgreSQL might still be running there until the node is fenced`,
-      `wait until Pacemaker has fenced the node; if fencing fails, switch the host off, and then run: stonith_admin --confirm ${node['@name']}`,
-    );
-  }
+  for (const node of mon.nodes)
+    if (node['@unclean']) yield pacemakerFinding('pacemaker-node-unclean', node['@name']);
 }
 
 function* failedActions({ mon, resource, lockFile }: PacemakerSituation): Generator<Finding> {
   const own = new Set(mon.instances.map(primitiveOf));
-  const failures = mon.failures.filter((f) => own.has(resourceOf(f)));
-  const remove =
-    lockFile === undefined
-      ? ''
-      : ` (the old primary cannot start while the file ${lockFile} exists; if its data have not diverged from the new primary, delete this file before the cleanup)`;
-  for (const failure of failures) {
-    const node = failure['@node'];
-    yield finding(
-      'failed-action',
-      '',
-      describeFailure(failure),
-      `find and fix the cause, then run: crm_resource --cleanup --resource ${resource} --node ${node}${remove}`,
-    );
-  }
-  for (const instance of mon.instances) {
-    if (!instance['@blocked']) continue;
-    const where = instance.node.map((n) => n['@name']).join(', ') || 'no node';
-    yield finding(
-      'failed-action',
-      '',
-      `${primitiveOf(instance)} is blocked on ${where}: an action failed, and Pacemaker waits for an administrator`,
-      `find and fix the cause, then run: crm_resource --cleanup --resource ${resource}`,
-    );
+  for (const failure of mon.failures.filter((f) => own.has(resourceOf(f))))
+    yield pacemakerFinding('pacemaker-action-failed', failure['@node'], {
+      task: failure['@task'] ?? failure['@op_key'],
+      primitive: resourceOf(failure),
+      at: failure['@last-rc-change'],
+      exit: failure['@exitstatus'],
+      status: ['', 'complete', 'done'].includes(failure['@status']) ? undefined : failure['@status'],
+      reason: failure['@exitreason'] === '' ? undefined : foreign(failure['@exitreason']),
+      resource,
+      lockFile,
+    });
+  for (const instance of mon.instances.filter((i) => i['@blocked'])) {
+    const nodes = instance.node.map((n) => n['@name']);
+    yield pacemakerFinding('pacemaker-instance-blocked', nodes, {
+      primitive: primitiveOf(instance),
+      resource,
+    });
   }
 }
 
@@ -187,32 +129,15 @@ function resourceOf(failure: MonFailure): string {
   return resource.replace(/:\d+$/, '');
 }
 
-function describeFailure(failure: MonFailure): string {
-  const task = failure['@task'] ?? failure['@op_key'] ?? 'an action';
-  const at = failure['@last-rc-change'] === undefined ? '' : ` at ${failure['@last-rc-change']}`;
-  const status = ['', 'complete', 'done'].includes(failure['@status']) ? '' : ` (${failure['@status']})`;
-  const reason = failure['@exitreason'] === '' ? '' : `: ${failure['@exitreason']}`;
-  return `${task} of ${resourceOf(failure)} failed on ${failure['@node']}${at}: ${failure['@exitstatus']}${status}${reason}`;
-}
-
 /**
  * Uses the state of the designated controller to tell whether Pacemaker is busy. The `pending` flags that crm_mon shows
  * for resources are unreliable: a cancelled monitor operation stays `pending` forever.
  */
 function* pendingActions({ mon, controller }: PacemakerSituation): Generator<Finding> {
-  const found = (text: string, wayOut: string): Finding => finding('pending-action', '', text, wayOut);
-  if (controller !== IDLE) {
-    const doing = mon.instances.flatMap((i) => i['@pending'] ?? []);
-    const what = doing.length > 0 ? ` (pending actions: ${[...new Set(doing)].join(', ')})` : '';
-    yield found(
-      `Pacemaker is busy: its controller is in state ${controller}${what}`,
-      'wait until Pacemaker is idle: run crm_resource --wait --timeout 60s',
-    );
-  }
-  for (const node of mon.nodes) {
-    if (node['@pending'])
-      yield found(`${node['@name']} is joining the cluster`, 'wait until the node has joined');
-  }
+  const pending = [...new Set(mon.instances.flatMap((i) => i['@pending'] ?? []))];
+  if (controller !== IDLE) yield pacemakerFinding('pacemaker-busy', [], { state: controller, pending });
+  for (const node of mon.nodes)
+    if (node['@pending']) yield pacemakerFinding('pacemaker-node-joining', node['@name']);
 }
 
 function* preferencesOfOthers(situation: PacemakerSituation): Generator<Finding> {
@@ -220,20 +145,11 @@ function* preferencesOfOthers(situation: PacemakerSituation): Generator<Finding>
   for (const constraint of constraints) {
     if (switchoverOf(constraint.id) !== undefined || !isAbout(constraint, situation)) continue;
     const acting = constraint.preferences.filter((p) => p.end === undefined || p.end > now);
-    const wayOut = wayOutOf(constraint, resource);
     const ban = acting.find((p) => isBan(p, constraint, situation));
-    if (ban !== undefined) {
-      const whom = ban.node ?? 'some nodes';
-      const text = `the constraint ${constraint.id} bans ${resource} ${asRole(ban)}from ${whom}`;
-      yield finding('ban', '', text, wayOut);
-      continue;
-    }
-    const preference = acting.find((p) => isPreference(p, constraint));
-    if (preference !== undefined) {
-      const whom = preference.node ?? 'some nodes';
-      const text = `the constraint ${constraint.id} binds ${resource} ${asRole(preference)}to ${whom}`;
-      yield finding('preference', '', text, wayOut);
-    }
+    const found = ban ?? acting.find((p) => isPreference(p, constraint));
+    if (found === undefined) continue;
+    const values = { id: constraint.id, resource, role: found.role };
+    yield pacemakerFinding(ban ? 'pacemaker-ban' : 'pacemaker-preference', found.node ?? [], values);
   }
 }
 
@@ -283,15 +199,4 @@ function isForPromoted({ role }: NodePreference): boolean {
 function isInfinite(score: string, sign: '+' | '-'): boolean {
   if (/^-/.test(score) !== (sign === '-')) return false;
   return /INFINITY$/i.test(score) || Math.abs(Number(score)) >= 1_000_000;
-}
-
-function asRole({ role }: NodePreference): string {
-  return role === undefined ? '' : `(role ${role}) `;
-}
-
-function wayOutOf({ id }: LocationConstraint, resource: string): string {
-  const remove = `cibadmin --delete --xml-text '<rsc_location id="${id}"/>'`;
-  return id.startsWith('cli-')
-    ? `if you no longer need this constraint, run: ${remove} (to remove all constraints that crm_resource has made, run: crm_resource --resource ${resource} --clear)`
-    : `if you no longer need this constraint, run: ${remove}`;
 }

@@ -2,7 +2,9 @@ import type { Topology } from '../../domain/cluster/topology.js';
 import type { Coordination } from '../../domain/cluster/coordination.js';
 import type { EntitlementReading } from '../../domain/replication/entitlement.js';
 import type { ManagerInspection } from '../../domain/checks/inspection.js';
-import { finding, type Finding } from '../../domain/checks/finding.js';
+import type { Finding } from '../../domain/checks/finding.js';
+import { uncoded } from '../../domain/problems/problem.js';
+import { clusterFinding } from '../../domain/problems/switchover/cluster.js';
 
 export interface RecordState {
   readonly record: EntitlementReading | undefined;
@@ -23,9 +25,13 @@ export function withUnusableRecords(
   const obstacles = [...inspection.obstacles, ...newer.map(needsUpgrade)];
   const names = reports.filter(({ primaryOf }) => primaryOf !== 0).map(({ name }) => name);
   const isLost = record?.kind === 'missing' && names.length > 0;
-  const why = whyUntrusted ?? (isLost ? 'etcd has no record of who may be promoted' : undefined);
-  if (why === undefined) return { ...inspection, obstacles };
-  const obstacle = record?.kind === 'bad' && record.isNewer === true ? needsUpgrade(why) : unusable(why);
+  if (whyUntrusted === undefined && !isLost) return { ...inspection, obstacles };
+  const obstacle =
+    whyUntrusted !== undefined && record?.kind === 'bad' && record.isNewer === true
+      ? needsUpgrade(whyUntrusted)
+      : clusterFinding('entitlement-unusable', [], {
+          why: whyUntrusted === undefined ? undefined : uncoded(whyUntrusted),
+        });
   return {
     ...inspection,
     topology: withPrimaries(inspection.topology, names),
@@ -33,18 +39,8 @@ export function withUnusableRecords(
   };
 }
 
-function needsUpgrade(text: string): Finding {
-  return finding('needs-upgrade', '', text, 'install the newer pgcm on that host, and restart its services');
-}
-
-function unusable(why: string): Finding {
-  return finding(
-    'unusable-record',
-    '',
-    `the primary cannot be moved or replaced: ${why}`,
-    'on the member whose data you want to keep (normally the primary), run: pgcm adopt NAME',
-  );
-}
+const needsUpgrade = (why: string): Finding =>
+  clusterFinding('record-needs-upgrade', [], { why: uncoded(why) });
 
 function withPrimaries(topology: Topology, names: readonly string[]): Topology {
   const [name, another] = names;

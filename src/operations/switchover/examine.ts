@@ -1,5 +1,4 @@
 import { parseAddress } from '../../domain/address.js';
-import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Limit, Milliseconds } from '../../domain/time.js';
 import { isOnLostHost } from '../../checks/findings/absent.js';
@@ -8,7 +7,6 @@ import { chooseTarget } from '../../checks/findings/standbys.js';
 import { addressOf, ask, observe, primaryNode, REHEARSAL_TIMEOUT, valueOf } from '../../checks/observe.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
-import { formatDuration } from '../../domain/spans.js';
 import type { PlannedMove, SwitchoverContext, SwitchoverOptions } from './context.js';
 import { searchLosses } from './losses.js';
 import { forecastFindings } from './forecast.js';
@@ -16,6 +14,8 @@ import { rehearsalKinds } from '../../checks/findings/rehearsal.js';
 import { findingKinds, rowOf, type KindRow } from '../../domain/checks/finding-kinds.js';
 import { describeFinding, type Finding } from '../../domain/checks/finding.js';
 import { extendedBy, spanOf, withSpan } from '../../util/time/limits.js';
+import { addition, withTextOf } from '../../domain/problems/switchover/additions.js';
+import { Refusal } from './outcome.js';
 
 /**
  * The time limit for inspecting a node. An inspection gets more time than a health check, because it also waits for
@@ -93,7 +93,7 @@ function planFrom({ facts, options, findings }: SwitchoverContext): PlannedMove 
     return undefined;
   }
   const address = addressOf(facts, target);
-  const faulty = findings.filter(({ kind }) => exempting.has(kind)).map(({ subject }) => subject);
+  const faulty = findings.filter(({ kind }) => exempting.has(kind)).flatMap(({ hosts }) => hosts);
   const lost = (valueOf(facts.proxies)?.proxies ?? []).filter((proxy) => isOnLostHost(proxy, facts));
   return {
     primary: primary.name,
@@ -108,10 +108,11 @@ function planFrom({ facts, options, findings }: SwitchoverContext): PlannedMove 
 /** The primary ends the walsender of a dead host by itself, within this time. */
 const LOST_WALSENDER: Milliseconds = 5_000;
 
-function patienceFor({ kind, subject }: Finding, { facts, held }: SwitchoverContext): Milliseconds {
+function patienceFor({ kind, hosts }: Finding, { facts, held }: SwitchoverContext): Milliseconds {
   // The other job may need the lock for a switchover of its own.
   if (kind === 'other-job' && held !== undefined) return 0;
-  const isLost = facts?.absent?.some(({ member, down }) => member === subject && down === 'host') === true;
+  const isLost =
+    facts?.absent?.some(({ member, down }) => hosts.includes(member) && down === 'host') === true;
   return kind === 'stale-walsender' && isLost ? LOST_WALSENDER : (rowOf(kind).wait ?? 0);
 }
 
@@ -166,22 +167,16 @@ function addWaited(
   refusals: readonly Finding[],
   waited: Milliseconds,
 ): readonly Finding[] {
-  const span = formatDuration(Math.round(waited / 100) * 100);
+  const rounded = Math.round(waited / 100) * 100;
   context.findings = context.findings.map((finding) =>
     rowOf(finding.kind).wait !== undefined && refusals.includes(finding)
-      ? { ...finding, text: `${finding.text}; pgcm waited ${span}, but the problem remained` }
+      ? withTextOf(addition('waited-in-vain', finding.hosts, { found: finding, waited: rounded }), finding)
       : finding,
   );
   return blockingFindings(context.findings, context.options);
 }
 
-/**
- * @throws PgcmError `refused` if any finding blocks the switchover. The message contains each finding and what to do
- * about it.
- */
+/** @throws Refusal if any finding blocks the switchover */
 export function requireNone(refusals: readonly Finding[]): void {
-  if (refusals.length === 0) return;
-  const force = refusals.every(({ weight }) => weight === 'overridable');
-  const hint = force ? '; to continue anyway, use --force' : '';
-  throw new PgcmError('refused', `${refusals.map(describeFinding).join('; ')}${hint}`);
+  if (refusals.length > 0) throw new Refusal(refusals);
 }

@@ -1,7 +1,9 @@
 import { askPatiently, primaryNode, valueOf } from '../../checks/observe.js';
-import { notice, type Finding } from '../../domain/checks/finding.js';
+import { asNotice, type Finding } from '../../domain/checks/finding.js';
 import type { Limit } from '../../domain/time.js';
 import type { SwitchoverContext } from './context.js';
+import { foreign } from '../../domain/problems/problem.js';
+import { stepFinding } from '../../domain/problems/switchover/steps.js';
 
 /** Asks the primary's cluster manager whether it would carry out the planned move, and what else it would do. */
 export async function forecastFindings(
@@ -22,7 +24,7 @@ export async function forecastFindings(
     signal,
   );
   if (answer.kind !== 'failure') return valueOf(answer) ?? [];
-  const why = answer.why === 'unsupported' ? 'pgcm on this member is too old for that' : answer.error;
-  const text = `pgcm could not ask the cluster manager whether it would move the primary to ${plan.target}: ${why}`;
-  return [notice('not-known', name, text)];
+  return [
+    asNotice(stepFinding('move-not-forecast', name, { target: plan.target, error: foreign(answer.error) })),
+  ];
 }

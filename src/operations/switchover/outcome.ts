@@ -1,7 +1,10 @@
-import { describeError, hasCode } from '../../domain/errors.js';
+import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { isRefusedLoss } from '../../domain/checks/losses.js';
 import type { SwitchoverContext } from './context.js';
 import type { PipelineResult } from './pipeline.js';
+import { describeFinding, type Finding } from '../../domain/checks/finding.js';
+import { foreign, type Problem } from '../../domain/problems/problem.js';
+import { switchoverResult } from '../../domain/problems/switchover/results.js';
 
 /** The exit statuses of `pgcm failover`. See `pgcm failover --help` for their meanings. */
 export const exitStatus = {
@@ -13,9 +16,23 @@ export const exitStatus = {
   'cleanup-left': 6,
 } as const;
 
+/** The error of a step whose findings block the switchover. */
+export class Refusal extends PgcmError {
+  readonly findings: readonly Finding[];
+
+  constructor(findings: readonly Finding[]) {
+    const hint = findings.every(({ weight }) => weight === 'overridable')
+      ? '; to continue anyway, use --force'
+      : '';
+    super('refused', `${findings.map(describeFinding).join('; ')}${hint}`);
+    this.findings = findings;
+  }
+}
+
 export interface SwitchoverOutcome {
   readonly name: keyof typeof exitStatus | 'interrupted';
   readonly status: number;
+  readonly code: string;
   /** Tells the user how the switchover ended, and what state the cluster is in now. */
   readonly message: string;
 }
@@ -35,54 +52,41 @@ export function outcomeOf(
   interrupt: Interrupt | undefined,
 ): SwitchoverOutcome {
   const { move, plan, writable } = context;
-  const left = cleanupFailures.map(({ name, error }) => `${name}: ${describeError(error)}`).join('; ');
-  const target =
-    'target' in move ? `${move.target.name} (${move.target.address})` : (plan?.target ?? 'the target');
+  const left = cleanupFailures.map(({ name, error }) => ({
+    step: name,
+    error: foreign(describeError(error)),
+  }));
+  const { name: target, address } =
+    'target' in move ? move.target : { name: plan?.target, address: undefined };
   if (failure === undefined) {
-    if (left === '') return outcome('done', `the primary is ${target}`);
-    if (context.unusable !== undefined)
-      return outcome(
-        'failed-after-move',
-        `the primary was moved to ${target}, but clients cannot use it: ${left}`,
-      );
-    return outcome('cleanup-left', `the primary is ${target}, but a step after the move failed: ${left}`);
+    const end = { target, address, left };
+    if (left.length === 0) return outcome('done', switchoverResult('switchover-done', [], end));
+    return context.unusable === undefined
+      ? outcome('cleanup-left', switchoverResult('switchover-done-unclean', [], end))
+      : outcome('failed-after-move', switchoverResult('switchover-target-unusable', [], end));
   }
-  const why = `${failure.step}: ${describeError(failure.error)}`;
-  if (move.kind !== 'not-begun') {
-    const also = left === '' ? '' : `; the clean-up also failed: ${left}`;
-    const now =
-      writable === undefined
-        ? 'pgcm does not know which node to send clients to'
-        : `${writable} accepts writes now`;
+  const hasPaused = context.pausing !== undefined;
+  const end = { step: failure.step, error: foreign(describeError(failure.error)), left, hasPaused };
+  if (move.kind !== 'not-begun')
     return outcome(
       'failed-after-move',
-      `the move of the primary to ${target} was requested, but pgcm did not see the move finish: ${why}; ${now}${also}; to see the state of the cluster, run: pgcm status`,
+      switchoverResult('switchover-in-doubt', [], { ...end, target, address, writable }),
     );
-  }
-  if (left !== '') {
-    return outcome('cleanup-left', `${why}; the primary was not moved, but the clean-up failed: ${left}`);
-  }
+  if (left.length > 0) return outcome('cleanup-left', switchoverResult('switchover-undone-unclean', [], end));
   if (interrupt !== undefined) {
-    return {
-      name: 'interrupted',
-      status: interrupt.status,
-      message: `${interrupt.name}: ${undone(context)}, and the primary was not moved (${why})`,
-    };
+    const { code, text } = switchoverResult('switchover-interrupted', [], { ...end, signal: interrupt.name });
+    return { name: 'interrupted', status: interrupt.status, code, message: text };
   }
   // The step `pause` waits for a transaction that the check has found, and looks for losses again. Both can refuse.
   const refusesLate =
-    context.pausing === undefined &&
+    !hasPaused &&
     failure.step === 'pause' &&
     context.findings?.some((one) => one.kind === 'blocker' || isRefusedLoss(one)) === true;
   if ((failure.refuses || refusesLate) && hasCode(failure.error, 'refused', 'lock-held'))
-    return outcome('refused', why);
-  return outcome('rolled-back', `${why}; ${undone(context)}, and the primary was not moved`);
+    return outcome('refused', switchoverResult('switchover-refused', [], end));
+  return outcome('rolled-back', switchoverResult('switchover-undone', [], end));
 }
 
-function undone({ pausing }: State): string {
-  return pausing === undefined ? 'no client was paused' : 'the failover was rolled back';
-}
-
-function outcome(name: keyof typeof exitStatus, message: string): SwitchoverOutcome {
-  return { name, status: exitStatus[name], message };
+function outcome(name: keyof typeof exitStatus, { code, text }: Problem): SwitchoverOutcome {
+  return { name, status: exitStatus[name], code, message: text };
 }

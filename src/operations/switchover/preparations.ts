@@ -8,48 +8,31 @@ import { parseSize } from '../../util/text/sizes.js';
 import { handsOver, planOf, type SwitchoverContext } from './context.js';
 import { apiOf, mandateOf } from './nodes.js';
 import { exchangeDelay } from './pausing/pace.js';
-import { notice } from '../../domain/checks/finding.js';
+import { foreign } from '../../domain/problems/problem.js';
+import { stepFinding } from '../../domain/problems/switchover/steps.js';
 
 interface Task {
   readonly on: 'primary' | 'target';
   readonly limit: Milliseconds;
   /** More time for each GB of shared_buffers. */
   readonly perGigabyte?: Milliseconds;
-  /** Completes the sentence "pgcm could not". */
-  readonly what: string;
-  readonly cost: string;
 }
 
 /** Filling a segment takes dozens of commits. */
 const FILL_EXCHANGES = 8;
 
-const COLD = 'the new primary may be slow at first';
-const LONGER = 'clients may wait longer';
-
 type Saving = Exclude<PreparationTask, 'flush'>;
 
 const tasks: Readonly<Record<Saving, Task>> = {
-  'list-cache': {
-    on: 'primary',
-    limit: 10_000,
-    perGigabyte: 2_000,
-    what: 'list the cached pages',
-    cost: COLD,
-  },
-  'load-cache': {
-    on: 'target',
-    limit: 10_000,
-    perGigabyte: 2_000,
-    what: "load all of the primary's cached pages",
-    cost: COLD,
-  },
-  'fill-most': { on: 'primary', limit: 5_000, what: 'fill the WAL segment', cost: LONGER },
-  'ready-wal': { on: 'target', limit: 10_000, what: 'prepare the next WAL segments', cost: LONGER },
-  'fill-rest': { on: 'primary', limit: 2_000, what: 'fill the WAL segment', cost: LONGER },
+  'list-cache': { on: 'primary', limit: 10_000, perGigabyte: 2_000 },
+  'load-cache': { on: 'target', limit: 10_000, perGigabyte: 2_000 },
+  'fill-most': { on: 'primary', limit: 5_000 },
+  'ready-wal': { on: 'target', limit: 10_000 },
+  'fill-rest': { on: 'primary', limit: 2_000 },
 };
 
 /**
- * A failure is only a warning, and a member of an earlier release is left as it is.
+ * A failure is only a warning, and a member that lacks the task is left as it is.
  * @throws PgcmError if the switchover was interrupted, or has lost its lock
  */
 export async function prepareFor(
@@ -59,7 +42,7 @@ export async function prepareFor(
   cached: readonly CachedRelation[] = [],
 ): Promise<readonly CachedRelation[]> {
   if (!handsOver(context) || planOf(context).withoutLogin === true) return [];
-  const { on, limit, perGigabyte = 0, what, cost } = tasks[task];
+  const { on, limit, perGigabyte = 0 } = tasks[task];
   const node = planOf(context)[on];
   try {
     return (
@@ -72,15 +55,9 @@ export async function prepareFor(
     );
   } catch (error) {
     if (signal.aborted || hasCode(error, 'lock-lost')) throw error;
-    const text = `pgcm could not ${what} on ${node}. The switchover continues, but ${cost}`;
     if (hasCode(error, 'unsupported')) return [];
-    context.log.warn(events.preparationError, { node, task, error: describeError(error) }, text);
-    const found = notice(
-      'not-prepared',
-      node,
-      `pgcm could not ${what}, so ${cost}: ${describeError(error)}`,
-      '',
-    );
+    const found = stepFinding('move-not-prepared', node, { task, error: foreign(describeError(error)) });
+    context.log.warn(events.preparationError, { node, task, error: describeError(error) }, found.text);
     context.findings = [...context.findings, found];
     return [];
   }

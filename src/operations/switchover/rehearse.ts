@@ -27,12 +27,10 @@ export async function rehearseAtProxies(
 ): Promise<readonly string[]> {
   const { facts, held, holder, options, move, requests } = context;
   const proxies = (facts && valueOf(facts.proxies))?.proxies ?? [];
-  // The first release would take this request for the end of the pause, and then never pause.
-  const isKnown = proxies.every(({ repeatsPauses }) => repeatsPauses === true);
   const asked = proxies.filter(
     (proxy) => proxy.rehearsal !== undefined && facts && !isOnLostHost(proxy, facts),
   );
-  if (held === undefined || !isKnown || asked.length === 0) return [];
+  if (held === undefined || asked.length === 0) return [];
   const isAfter = move.kind === 'done';
   const request: PauseRequest = {
     id: holder.id,

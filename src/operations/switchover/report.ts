@@ -3,18 +3,20 @@ import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../domain/spans.js';
 import { addressOf } from '../../checks/observe.js';
 import type { SwitchoverContext } from './context.js';
-import type { SwitchoverOutcome } from './outcome.js';
+import { Refusal, type SwitchoverOutcome } from './outcome.js';
 import type { PipelineResult } from './pipeline.js';
-import { describeFinding, describeWeighed } from '../../domain/checks/finding.js';
+import { describeWeighed } from '../../domain/checks/finding.js';
 
 export function reportOf(
   context: SwitchoverContext,
-  { steps }: Pick<PipelineResult, 'steps'>,
+  { steps, failure }: Pick<PipelineResult, 'steps' | 'failure'>,
   outcome: SwitchoverOutcome,
   elapsed: Milliseconds,
   longestWait: Milliseconds | undefined,
 ): SwitchoverReport {
   const { holder, findings, pausing, options } = context;
+  const refusals = failure?.error instanceof Refusal ? failure.error.findings : [];
+  const refusedBy = findings.flatMap((one, index) => (refusals.includes(one) ? index : []));
   return {
     id: holder.id,
     host: holder.host,
@@ -23,11 +25,13 @@ export function reportOf(
     elapsed,
     outcome: outcome.name,
     status: outcome.status,
+    code: outcome.code,
     message: outcome.message,
     from: fromOf(context),
     to: toOf(context),
     steps,
     findings,
+    ...(refusedBy.length > 0 && { refusedBy }),
     forced: options.force,
     pause: pausing?.until === undefined ? 0 : Math.round(pausing.until - pausing.since),
     ...(pausing !== undefined && pausing.earlier.length > 0 ? { earlierPauses: pausing.earlier } : {}),
@@ -64,16 +68,15 @@ export function describePause(
 /** The text output of `pgcm failover`. */
 export function describeReport(report: SwitchoverReport): string {
   const { outcome, status, message, from, to, steps, findings, forced, pause } = report;
-  const reasons = findings.filter((finding) => message.includes(describeFinding(finding)));
-  // If `message` quotes findings, leave it out of the first line, because all findings are listed further down.
-  const reason = reasons.length > 0 ? 'see the reasons below' : message;
+  const reasons = findings.filter((_, index) => report.refusedBy?.includes(index));
+  // All findings are listed further down. Only the message says why a clean-up has failed.
+  const reason = reasons.length > 0 && outcome !== 'cleanup-left' ? 'see the reasons below' : message;
   const lines = [`${outcome} (exit status ${status}): ${reason}`];
   if (from !== undefined && to !== undefined) lines.push(`  from ${from.name} to ${to.name}`);
   if (pause > 0) lines.push(`  ${describePause(report, (ms) => formatDuration(Math.round(ms)))}`);
   const width = Math.max(0, ...steps.map(({ name }) => name.length));
   for (const { name, ms, error } of steps) {
-    const told = message.includes(error) ? 'failed' : error;
-    const trouble = error === '' ? '' : `  ${told}`;
+    const trouble = error === '' ? '' : '  failed';
     lines.push(`  ${name.padEnd(width)}  ${`${Math.round(ms)} ms`.padStart(9)}${trouble}`);
   }
   lines.push(...findings.map((finding) => `  ${describeWeighed(finding, forced)}`));

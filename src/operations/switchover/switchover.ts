@@ -20,6 +20,8 @@ import { rejoin } from './steps/rejoin.js';
 import { verify } from './steps/verify.js';
 import { etcdWriteLimit } from './pausing/pace.js';
 import { spanOf } from '../../util/time/limits.js';
+import { foreign, uncoded } from '../../domain/problems/problem.js';
+import { switchoverResult } from '../../domain/problems/switchover/results.js';
 
 /**
  * The steps of a switchover, in order. To add a step, write a file in steps/ and add a line here.
@@ -133,8 +135,11 @@ async function store(context: SwitchoverContext, report: SwitchoverReport): Prom
       'could not store the report of this failover in the history',
     );
     if (report.status !== exitStatus.done) return report;
-    const message = `${report.message}, but pgcm could not store the report in the history: ${describeError(error)}`;
-    return { ...report, outcome: 'cleanup-left', status: exitStatus['cleanup-left'], message };
+    const { code, text: message } = switchoverResult('switchover-not-stored', [], {
+      done: uncoded(report.message),
+      error: foreign(describeError(error)),
+    });
+    return { ...report, outcome: 'cleanup-left', status: exitStatus['cleanup-left'], code, message };
   }
 }
 

@@ -1,4 +1,3 @@
-import { valueOf } from '../../checks/observe.js';
 import type { Coordination, CoordinationStore } from '../../domain/cluster/coordination.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { isImporting } from '../../domain/operations/import.js';
@@ -33,13 +32,8 @@ type Ended = Extract<PauseState, { kind: 'ended' }>;
 
 export async function tryPause(context: SwitchoverContext, signal: AbortSignal): Promise<Ended> {
   const refusals = await examineUntilSettled(context, signal);
-  const { facts, findings } = context;
-  const proxies = (facts && valueOf(facts.proxies))?.proxies ?? [];
-  const old = proxies.filter(({ knowsOutage }) => knowsOutage !== true).map(({ host }) => host);
-  const tooOld =
-    old.length === 0 ? [] : [`pgcm proxy on ${old.join(', ')} is too old for this. Upgrade it first`];
-  const notices = findings.filter(({ kind }: Finding) => NOTICES.includes(kind)).map(describeFinding);
-  return { kind: 'ended', problems: [...tooOld, ...refusals.map(describeFinding)], notices, elapsed: 0 };
+  const notices = context.findings.filter(({ kind }: Finding) => NOTICES.includes(kind)).map(describeFinding);
+  return { kind: 'ended', problems: refusals.map(describeFinding), notices, elapsed: 0 };
 }
 
 /** @param onPaused gets the time for which clients have been waiting */

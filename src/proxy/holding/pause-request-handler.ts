@@ -373,7 +373,7 @@ export class PauseRequestHandler implements Service {
 
   #heldIds(): readonly string[] {
     const { reasons } = this.#options.pauses.status.value;
-    return reasons.filter((reason) => reason.startsWith(PREFIX)).map((reason) => reason.slice(PREFIX.length));
+    return reasons.filter((key) => key.startsWith(PREFIX)).map((key) => key.slice(PREFIX.length));
   }
 }
 

@@ -46,6 +46,7 @@ export type RouteState =
       readonly route: Route;
       readonly attempt: number;
       readonly problems: readonly string[];
+      readonly isBouncerGone?: true;
     }
   | { readonly kind: 'applied'; readonly route: Route; readonly written: WrittenRoute };
 
@@ -214,7 +215,14 @@ export class RouteApplier implements Service {
     // An attempt that was interrupted by a newer route or by shutdown does not count as a failure.
     if (signal.aborted) return false;
     if (written === undefined || attempt.problems.length > 0) {
-      this.states.set({ kind: 'failing', route, attempt: number, problems: attempt.problems });
+      const { problems, isBouncerGone } = attempt;
+      this.states.set({
+        kind: 'failing',
+        route,
+        attempt: number,
+        problems,
+        ...(isBouncerGone && { isBouncerGone }),
+      });
       return false;
     }
     this.#ledAt = writing;
@@ -268,11 +276,12 @@ export class RouteApplier implements Service {
 
   /** @returns the result of `work`, or undefined if it throws. A repeated error is logged only once. */
   async #try<T>(
-    { signal, retryIn, problems }: Attempt,
+    attempt: Attempt,
     part: keyof typeof ERROR_EVENTS,
     subject: string,
     work: () => Promise<T>,
   ): Promise<T | undefined> {
+    const { signal, retryIn, problems } = attempt;
     try {
       const result = await work();
       this.#problems.settle(subject);
@@ -281,6 +290,7 @@ export class RouteApplier implements Service {
       if (signal.aborted && hasCode(thrown, 'aborted')) return undefined;
       const error = describeError(thrown);
       problems.push(error);
+      if (part === 'bouncer' && findsNoListener(thrown)) attempt.isBouncerGone = true;
       this.failures.add(part);
       if (this.#problems.isNew(subject, error))
         this.#log.error(ERROR_EVENTS[part], { error, retry_in: formatDuration(retryIn) });
@@ -299,4 +309,10 @@ interface Attempt {
   /** If this attempt fails, the next attempt begins after this delay. */
   readonly retryIn: Milliseconds;
   readonly problems: string[];
+  isBouncerGone?: true;
 }
+
+const findsNoListener = (error: unknown): boolean =>
+  error instanceof Error &&
+  (('code' in error && (error.code === 'ENOENT' || error.code === 'ECONNREFUSED')) ||
+    findsNoListener(error.cause));

@@ -3,7 +3,6 @@ import type { Mandate } from '../../../domain/cluster/mandate.js';
 import type { HeldLock } from '../../../domain/stores.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { leftovers } from '../../../checks/findings/all.js';
-import { describeHolder } from '../../../checks/findings/etcd.js';
 import {
   movesOf,
   observe,
@@ -17,6 +16,7 @@ import { monotonic } from '../../../util/time/clock.js';
 import { runUntil, runWithDeadline, sleep } from '../../../util/time/deadline.js';
 import { forgetProxy, releaseNodes, releaseProxies, removeMove } from './removals.js';
 import type { CleanupLine, CleanupContext } from './context.js';
+import { describeHolder } from '../../../domain/problems/switchover/cluster.js';
 
 /** How long to wait for nodes and proxies to report their new state after the clean-up. */
 const VERIFY_TIMEOUT: Milliseconds = 3_000;

@@ -1,15 +1,15 @@
 import { TEST_FLUSHES, type PreparationTask } from '../../../domain/cluster/preparation.js';
 import { hasCode } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
-import { formatDuration } from '../../../domain/spans.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { requireNone } from '../examine.js';
 import { apiOf, mandateOf } from '../nodes.js';
 import { expectedMove } from './pace.js';
-import { describeWeighed, finding, type Finding } from '../../../domain/checks/finding.js';
+import { describeWeighed, type Finding } from '../../../domain/checks/finding.js';
 import { spanOf } from '../../../util/time/limits.js';
+import { stepFinding } from '../../../domain/problems/switchover/steps.js';
 
 /** If a disk flush takes at most this long, all default limits suffice. */
 const QUICK: Milliseconds = 10;
@@ -44,7 +44,7 @@ async function flushOn(
       );
     } catch (error) {
       if (signal.aborted || hasCode(error, 'lock-lost')) throw error;
-      // For example, the member runs an earlier release, or etcd elects a leader.
+      // For example, etcd elects a leader.
       if (monotonic() - began < 0.9 * MEASURE_LIMIT) return 0;
     }
     return (monotonic() - began) / TEST_FLUSHES;
@@ -67,19 +67,12 @@ export function requireMoveFits(context: SwitchoverContext): void {
   // An upgrade has a forecast of its own.
   if (isOutage === true || expected <= limit) return;
   const { flush, slowest, checkpoint } = context.pace;
-  const [member, cause] =
-    checkpoint > expected / 2
-      ? [planOf(context).primary, `the last checkpoint took ${formatDuration(checkpoint)}`]
-      : [slowest, `a synced write takes ${formatDuration(flush)}`];
-  const seconds = Math.ceil(expected / 1_000);
+  const values = { seconds: Math.ceil(expected / 1_000), option, limit };
   refuseUnlessForced(
     context,
-    finding(
-      'pause-too-long',
-      member,
-      `${cause}, so clients could wait ${seconds}s, but ${option} is ${formatDuration(limit)}`,
-      `try again when the disk is faster, or if clients can wait that long, use --${option} ${Math.ceil(1.5 * seconds)}s`,
-    ),
+    checkpoint > expected / 2
+      ? stepFinding('checkpoint-outlasts-pause', planOf(context).primary, { ...values, took: checkpoint })
+      : stepFinding('flushes-outlast-pause', slowest, { ...values, took: flush }),
   );
 }
 

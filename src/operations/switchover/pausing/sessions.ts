@@ -3,9 +3,7 @@ import { events } from '../../../domain/events.js';
 import type { OpenTransaction } from '../../../domain/checks/inspection.js';
 import type { ProxyListing } from '../../../domain/stores.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { halfDone } from '../../../checks/cut-work.js';
 import { countSessions, sessionPids } from '../../../checks/findings/endpoints.js';
-import { describeTransaction } from '../../../checks/findings/transactions.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, runWithDeadline, sleep } from '../../../util/time/deadline.js';
 import { hasPausedNow } from '../acknowledgements.js';
@@ -13,8 +11,9 @@ import { planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, mandateOf } from '../nodes.js';
 import { transactionsOn } from './blockers.js';
 import { exchangeDelay } from './pace.js';
-import { notice } from '../../../domain/checks/finding.js';
 import { spanOf } from '../../../util/time/limits.js';
+import { clientFinding } from '../../../domain/problems/switchover/clients.js';
+import { halfDone } from '../../../util/text/sql-activity.js';
 
 const INTERVAL: Milliseconds = 10;
 
@@ -130,13 +129,10 @@ async function untilEnded(
 }
 
 function noteAborted(context: SwitchoverContext, transaction: OpenTransaction): void {
-  const text = `this transaction of a session did not end in time, so the move aborts it: ${describeTransaction(transaction)}`;
-  const found = notice(
-    'session-aborted',
-    planOf(context).primary,
-    text,
-    halfDone(transaction)?.remedy ?? 'repeat this work',
-  );
+  const found = clientFinding('session-aborted', planOf(context).primary, {
+    ...transaction,
+    work: halfDone(transaction),
+  });
   context.findings = [...context.findings, found];
-  context.log.warn(events.checkFinding, { kind: found.kind, weight: found.weight }, text);
+  context.log.warn(events.checkFinding, { kind: found.kind, weight: found.weight }, found.text);
 }

@@ -8,7 +8,7 @@ const TIMEOUT: Milliseconds = 2_000;
 
 /**
  * The longest wait of a client in any attempt to pause. Undefined unless the waits behind every PgBouncer are known.
- * Nodes without a proxy do not report them, and proxies of older versions report too little.
+ * Nodes without a proxy do not report them.
  */
 export async function longestWait(context: SwitchoverContext): Promise<Milliseconds | undefined> {
   const { watched, pausing, holder } = context;
@@ -16,8 +16,7 @@ export async function longestWait(context: SwitchoverContext): Promise<Milliseco
   if (pausing.byRpc.length > 0 || pausing.proxies.size === 0) return undefined;
   const longestIn = ({ proxies }: ProxyListing): Milliseconds | 'unknown' | undefined => {
     const states = proxies.filter(({ id }) => pausing.proxies.has(id));
-    if (states.length < pausing.proxies.size || states.some(({ repeatsPauses }) => repeatsPauses !== true))
-      return 'unknown';
+    if (states.length < pausing.proxies.size) return 'unknown';
     const known = states.flatMap(({ waits }) =>
       waits?.request === holder.id && waits.attempt === attemptOf(context) ? [waits.longest] : [],
     );

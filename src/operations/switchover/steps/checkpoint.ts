@@ -14,7 +14,8 @@ import { measureFlushes, refuseUnlessForced, requireMoveFits } from '../pausing/
 import { describePatience } from '../slow-work.js';
 import { whileAdvancing, type Gauge } from '../../../util/time/advancing.js';
 import { retry } from '../../../util/time/retry.js';
-import { finding } from '../../../domain/checks/finding.js';
+import { foreign } from '../../../domain/problems/problem.js';
+import { stepFinding } from '../../../domain/problems/switchover/steps.js';
 
 /** After a longer checkpoint, another one is worth its time, as long as each is a third shorter than the last. */
 const SHORT: Milliseconds = 1_000;
@@ -50,18 +51,8 @@ export const checkpoint: SwitchoverStep<SwitchoverContext> = {
     } catch (error) {
       if (signal.aborted || hasCode(error, 'lock-lost')) throw error;
       const why = describeError(error);
-      if (hasCode(error, 'timed-out', 'unavailable')) {
-        const text = `the checkpoint has not ended, so clients would wait for the rest of it: ${why}`;
-        refuseUnlessForced(
-          context,
-          finding(
-            'checkpoint-unfinished',
-            primary,
-            text,
-            'check its disk, and try again, or raise checkpoint-timeout',
-          ),
-        );
-      }
+      if (hasCode(error, 'timed-out', 'unavailable'))
+        refuseUnlessForced(context, stepFinding('checkpoint-unfinished', primary, { error: foreign(why) }));
       log.warn(
         events.checkpointError,
         { node: primary, error: why },

@@ -75,7 +75,7 @@ export const pause: SwitchoverStep<SwitchoverContext> = {
     const preparedAt = monotonic();
     await refuseLosses(signal);
     if (monotonic() - preparedAt > SLOW_SEARCH) await prepareAgain(signal);
-    const mayRenew = mayRepeat(context) && options.isOutage !== true;
+    const mayRenew = !options.force && options.isOutage !== true;
     if (mayRenew && (await renewConnections(context, () => pauseBriefly(context, signal), signal)))
       await prepareAgain(signal);
     const moments = new QuietMoments(context, prepareAgain);
@@ -104,14 +104,14 @@ async function attempt(
 ): Promise<'paused' | 'resumed'> {
   const { options, log } = context;
   // Leave out an attempt that is almost as long as the last one.
-  const isLast = !mayRepeat(context) || wanted * 1.5 > spanOf(options.pauseTimeout);
+  const isLast = options.force || wanted * 1.5 > spanOf(options.pauseTimeout);
   const limit = isLast ? spanOf(options.pauseTimeout) : wanted;
   try {
     await pauseFor(context, limit, signal);
     return 'paused';
   } catch (error) {
     if (!(error instanceof StillBusy) || !(await resume(context))) throw error;
-    if (isLast || !mayRepeat(context)) {
+    if (isLast) {
       const attempts = attemptOf(context) > 1 ? ` (the last of ${attemptOf(context)} attempts)` : '';
       const blockers = await nameBlockers(context, limit, signal);
       throw new PgcmError('timed-out', `${error.message}${attempts}; ${blockers}; ${WAY_OUT}`);
@@ -144,12 +144,6 @@ async function pauseBriefly(context: SwitchoverContext, signal: AbortSignal): Pr
       'timed-out',
       'the clients were not resumed after the pause that replaces their connections',
     );
-}
-
-/** A proxy of an older version pauses only once for each switchover. */
-function mayRepeat({ options, watched }: SwitchoverContext): boolean {
-  const proxies = watched?.proxies.newest?.proxies ?? [];
-  return !options.force && proxies.every(({ repeatsPauses }) => repeatsPauses === true);
 }
 
 /** @returns false if some clients may still be paused. The undo of the step then tries again, and reports why. */

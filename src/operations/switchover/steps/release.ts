@@ -172,11 +172,9 @@ async function releaseProxies(
   await untilProxiesRun(context, request.release, signal);
 }
 
-/** Whether the new route alone ends the pause. A proxy that knows outages also knows the field `next` of the request. */
-function resumeByThemselves({ move, facts, watched }: SwitchoverContext): boolean {
-  const proxies = watched?.proxies.newest?.proxies ?? [];
-  const isProven = move.kind === 'done' && facts !== undefined && topologyOf(facts)?.provenRoutes === true;
-  return isProven && proxies.every(({ knowsOutage }) => knowsOutage === true);
+/** Whether the new route alone ends the pause. */
+function resumeByThemselves({ move, facts }: SwitchoverContext): boolean {
+  return move.kind === 'done' && facts !== undefined && topologyOf(facts)?.provenRoutes === true;
 }
 
 async function releaseNode(

@@ -5,8 +5,9 @@ import { PgcmError } from '../../../domain/errors.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';
 import { proxiesLimit, rehearseAtProxies } from '../rehearse.js';
-import { describeFinding, notice } from '../../../domain/checks/finding.js';
+import { asNotice, describeFinding } from '../../../domain/checks/finding.js';
 import { spanOf } from '../../../util/time/limits.js';
+import { stepFinding } from '../../../domain/problems/switchover/steps.js';
 
 /** Repeats the rehearsal after the move, because a primary that its clients cannot use is no success. */
 export const verify: SwitchoverStep<SwitchoverContext> = withStepTimeout({
@@ -55,10 +56,11 @@ async function rehearseAgain(
       }),
     ),
   ]);
-  if (silent.length > 0) {
-    const text = `these proxies have not said whether their clients can use the new primary: ${silent.slice(0, 10).join(', ')}`;
-    context.findings = [...context.findings, notice('not-rehearsed', '', text, 'run: pgcm status')];
-  }
+  if (silent.length > 0)
+    context.findings = [
+      ...context.findings,
+      asNotice(stepFinding('move-not-verified', [], { proxies: silent })),
+    ];
   const proxies = context.watched?.proxies.newest;
   return { ...facts, nodes, ...(proxies && { proxies: { kind: 'answer', value: proxies } }) };
 }

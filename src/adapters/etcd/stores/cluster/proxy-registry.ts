@@ -31,9 +31,16 @@ import { refuseNewer, StoredRecord, whyNewer } from '../stored-record.js';
 import { keys } from '../keys.js';
 import type { Failure } from '../../../../domain/checks/rehearsal.js';
 import { proxyRehearsal } from './rehearsal-records.js';
+import { BOUNCER_GONE } from '../../../../domain/checks/inspection.js';
 
 const kind = <const K extends string>(value: K, description: string): z.ZodLiteral<K> =>
   z.literal(value).meta({ description });
+
+/** Every proxy has this ability, but a switchover of 0.6.0 asks for it. */
+const ability = (description: string): z.ZodType<undefined, boolean | undefined> =>
+  z
+    .codec(z.boolean().optional(), z.undefined(), { decode: () => undefined, encode: () => true })
+    .meta({ description: `Always true: ${description}` });
 
 const attempt = count('The `attempt` of the pause request, if it has one.').optional();
 
@@ -79,8 +86,7 @@ const hold = z
   ])
   .default({ kind: 'none' })
   .meta({
-    description:
-      'Whether clients wait because the primary is lost. Older versions of pgcm do not write this field.',
+    description: 'Whether clients wait because the primary is lost.',
   });
 
 export const proxyState = new StoredRecord<ProxyState>(
@@ -108,15 +114,10 @@ export const proxyState = new StoredRecord<ProxyState>(
       hold,
       clients_waiting: count('How many clients were waiting when this record was written.'),
       longest_wait_ms: duration('The longest wait of a client during the last pause.'),
-      repeats_pauses: flag(
-        'True if this proxy can pause several times for one switchover. Older versions of pgcm do not write this field.',
-      ).optional(),
-      knows_outage: flag('True if this proxy can pause its clients for a major upgrade.').optional(),
-      knows_source_names: flag('True if this proxy can follow an import that renames a database.').optional(),
-      import_error: text(
-        500,
-        'Why this proxy cannot follow `pgcm import`, or empty. Omitted by earlier builds.',
-      ).optional(),
+      repeats_pauses: ability('this proxy can pause several times for one switchover.'),
+      knows_outage: ability('this proxy can pause its clients for a major upgrade.'),
+      knows_source_names: ability('this proxy can follow an import that renames a database.'),
+      import_error: text(500, 'Why this proxy cannot follow `pgcm import`, or empty.').optional(),
       certificate_expires: date(
         'The end of the certificate with which the proxy logs in to etcd. Absent without one.',
       ).optional(),
@@ -232,9 +233,13 @@ export const proxyState = new StoredRecord<ProxyState>(
         'False if a PgBouncer with transaction pooling cannot pool prepared statements. Otherwise absent.',
       ).optional(),
       rehearsal: proxyRehearsal.optional().meta({
-        description: 'The results of the rehearsal. Older versions of pgcm do not write this field.',
+        description: 'The results of the rehearsal.',
       }),
       error: text(2_000, 'The current problems of this proxy. Empty if everything works.'),
+      error_code: text(
+        64,
+        'With an error: `bouncer-gone` if a PgBouncer does not run, or else `route-failed`.',
+      ).optional(),
     }),
     'repeatsPauses',
     'knowsOutage',
@@ -254,6 +259,7 @@ export const proxyState = new StoredRecord<ProxyState>(
     'packetRuleError',
     'preparesStatements',
     'rehearsal',
+    'errorCode',
   ),
 );
 
@@ -403,7 +409,12 @@ function stateReader(): RecordReader<ProxyState> {
 
 function listingOf(reader: RecordReader<ProxyState>, kvs: readonly KeyValue[]): ProxyListing {
   const { values, problems } = reader.read(kvs);
-  return { proxies: values, problems };
+  // 0.6.0 writes no code.
+  const coded = (state: ProxyState): ProxyState =>
+    state.errorCode === undefined && state.error.includes(BOUNCER_GONE)
+      ? { ...state, errorCode: 'bouncer-gone' }
+      : state;
+  return { proxies: values.map(coded), problems };
 }
 
 /** Sorts the keys by name. A plain read from etcd is already sorted, but `follow()` appends new keys at the end. */

@@ -11,6 +11,7 @@ import {
   duration,
   flag,
   id,
+  isForStore,
   list,
   object,
   RecordReader,
@@ -22,6 +23,7 @@ import { joinProblem, problemData, splitProblem } from '../problem-fields.js';
 import type { Finding } from '../../../../domain/checks/finding.js';
 import { keys } from '../keys.js';
 import type { FindingKind } from '../../../../domain/checks/finding-kinds.js';
+import { Statement } from '../../../../domain/checks/statements.js';
 
 const findingFields = object({
   ...problemData.partial().shape,
@@ -54,9 +56,17 @@ export const finding = z.codec(findingFields, z.custom<Finding>(), {
     hosts: undefined,
     values: undefined,
     sealed: undefined,
-    ...splitProblem(found),
+    ...splitProblem(isForStore() ? withoutStatement(found) : found),
   }),
 });
+
+/** A statement is not stored, not even encrypted. */
+function withoutStatement(found: Finding): Finding {
+  const { publicText = found.text, ...rest } = found;
+  return Object.values(found.values).some((one) => one instanceof Statement)
+    ? { ...rest, text: publicText }
+    : found;
+}
 
 /** Returns the schema for an exit status field. `description` documents the field. */
 export function exitStatus(description: string): z.ZodNumber {
@@ -80,6 +90,7 @@ export const switchoverReport = new StoredRecord<SwitchoverReport>(
       elapsed_ms: duration('How long the switchover took.'),
       outcome: text(64, 'The result in one word.'),
       status: exitStatus('The exit status of pgcm failover.'),
+      code: text(64, 'Which result the message describes. Omitted by 0.6.0.').optional(),
       message: text(8_000, 'The result, and the state of the cluster afterwards.'),
       from: member.optional().meta({ description: 'The primary at the start. Omitted if unknown.' }),
       to: member.optional().meta({ description: 'The new primary. Omitted if unknown.' }),
@@ -93,6 +104,11 @@ export const switchoverReport = new StoredRecord<SwitchoverReport>(
         'Every step that was started, in order.',
       ),
       findings: list(finding, 200, 'What the checks found.'),
+      refused_by: list(
+        count('a position, from 0'),
+        200,
+        'Which of the findings have refused the switchover. Omitted if none has.',
+      ).optional(),
       forced: flag('Whether the switchover was started with --force.').default(false),
       pause_ms: duration(
         'The time from the start of the last pause until all clients were resumed, or 0 if there was no pause.',
@@ -106,6 +122,8 @@ export const switchoverReport = new StoredRecord<SwitchoverReport>(
         'The longest wait of a client in any of the pauses, as PgBouncer saw it. Omitted if unknown.',
       ).optional(),
     }),
+    'code',
+    'refusedBy',
     'earlierPauses',
   ),
 );

@@ -39,14 +39,12 @@ export const pauseRequest = new StoredRecord<PauseRequest>(
       }),
       timeout_ms: duration('How long PgBouncer may wait for open transactions to end.'),
       attempt: count(
-        'Counts the attempts of this switchover to pause the clients, from 1. A higher number begins a new pause. ' +
-          'Older versions of pgcm make one attempt, and do not write this field.',
+        'Counts the attempts of this switchover to pause the clients, from 1. A higher number begins a new pause.',
       ).optional(),
       only: list(
         id('a proxy-id'),
         MOST_PAUSED_FIRST,
-        'If present, only these proxies pause. The others follow when the same attempt is written without this field. ' +
-          'Older versions of pgcm pause at once.',
+        'If present, only these proxies pause. The others follow when the same attempt is written without this field.',
       ).optional(),
       close_sessions: flag(
         'True once all clients are paused. Each proxy then closes the sessions of its session endpoint.',

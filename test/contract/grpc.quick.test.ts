@@ -85,6 +85,30 @@ describe('the failover API', () => {
     assert.deepEqual(loaded.flatMap(partsOf), cached.flatMap(partsOf));
   });
 
+  it('finds in the health of a node that its PostgreSQL is stopped', async () => {
+    const messages = [
+      'connect ENOENT /run/postgresql/.s.PGSQL.5432',
+      'connect ECONNREFUSED 127.0.0.1:5432',
+      'role "pgcm" does not exist',
+    ];
+    const parts = messages.map((message) => ({ part: 'postgres', healthy: false, message }));
+    const ill = await serve(
+      { healthCheck: () => Promise.resolve({ healthy: false, node: 'pg01', parts }) },
+      '127.0.0.1:0',
+    );
+    const api = nodeApi(ill.endpoint);
+    try {
+      const health = await api.healthCheck(30_000, never);
+      assert.deepEqual(
+        health.parts.map(({ isStopped }) => isStopped),
+        [true, true, undefined],
+      );
+    } finally {
+      api.close();
+      await ill.stop();
+    }
+  });
+
   it('transmits a complete inspection, and an inspection in which almost everything is unknown', async () => {
     const api = nodeApi(served.endpoint);
     try {

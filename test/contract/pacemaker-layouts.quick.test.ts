@@ -1,12 +1,13 @@
 // Configurations as the guides of ClusterLabs and PAF have them, on the real scheduler.
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Cib } from '../../src/managers/pacemaker/cib.js';
+import { Cib, type CibConstraint } from '../../src/managers/pacemaker/cib.js';
 import { Forecaster } from '../../src/managers/pacemaker/forecast.js';
 import { requestXml } from '../../src/managers/pacemaker/moves.js';
-import { readPlan } from '../../src/managers/pacemaker/plan.js';
+import { readPlan, type PlannedAction } from '../../src/managers/pacemaker/plan.js';
 import { PacemakerTools } from '../../src/managers/pacemaker/tools.js';
 import { address, cibOf, CLONE, orders, withRole, type Circumstances, type Layout } from './pacemaker-cib.js';
+import type { Finding } from '../../src/domain/checks/finding.js';
 
 const never = new AbortController().signal;
 const tools = new PacemakerTools({ getTimeout: 60_000, changeTimeout: 0 });
@@ -40,12 +41,11 @@ const group: Layout = {
   runsOn: { vip: 'pg01', rep: 'pg01' },
 };
 
-const VIP_MOVES = /will move vip from pg01 to pg02$/;
+const VIP_MOVES = /^pacemaker-moves-along: move vip from pg01 to pg02$/;
 const BOTH_MOVE = /move vip from pg01 to pg02, move rep from pg01 to pg02$/;
 const READER_LEAVES = /move vip from pg01 to pg02, move reader from pg02 to pg0[13]$/;
-const MAY_RETURN = /^after the switchover, Pacemaker may move the primary away from pg02 again/;
-const refusedFor = (cause: string) =>
-  new RegExp(`^Pacemaker would not move the primary to pg02, or not keep it there, because of ${cause}$`);
+const MAY_RETURN = /^pacemaker-may-move-back pg02/;
+const refusedFor = (cause: string) => new RegExp(`^pacemaker-constraints-block pg02: ${cause}$`);
 
 /** What the forecast says, and what it says with another stickiness. */
 const ROWS: Record<string, [Layout, RegExp, Record<string, RegExp>?]> = {
@@ -91,12 +91,12 @@ const ROWS: Record<string, [Layout, RegExp, Record<string, RegExp>?]> = {
   'a second address that must avoid the first': [
     reader('pg02', apart('-INFINITY')),
     READER_LEAVES,
-    { INFINITY: refusedFor('the colocation constraint apart \\(of reader, vip\\)') },
+    { INFINITY: refusedFor('colocation apart \\(of reader, vip\\)') },
   ],
   'a second address that must avoid the primary': [
     reader('pg02', withRole('reader', 'Promoted', '-INFINITY')),
     READER_LEAVES,
-    { INFINITY: refusedFor('the colocation constraint reader-with-Promoted .*') },
+    { INFINITY: refusedFor('colocation reader-with-Promoted .*') },
   ],
   'a primary that prefers its node': [
     vipAnd(location('home', CLONE, 'pg01', '500', 'role="Promoted"')),
@@ -105,11 +105,11 @@ const ROWS: Record<string, [Layout, RegExp, Record<string, RegExp>?]> = {
   'an address that prefers its node': [vipAnd(location('home', 'vip', 'pg01', '50')), VIP_MOVES],
   'an address that was moved by hand': [
     vipAnd(location('cli-prefer-vip', 'vip', 'pg01', 'INFINITY', 'role="Started"')),
-    refusedFor('the location constraint cli-prefer-vip \\(of vip\\)'),
+    refusedFor('location cli-prefer-vip \\(of vip\\)'),
   ],
   'an address that is not managed': [
     { ...vip, resources: [address('vip', '10.0.0.9', { 'is-managed': 'false' })] },
-    refusedFor(`the colocation constraint vip-with-Promoted \\(of vip, ${CLONE}\\)`),
+    refusedFor(`colocation vip-with-Promoted \\(of vip, ${CLONE}\\)`),
   ],
   'a primary that prefers its node more than the agent prefers the primary': [
     { constraints: [location('home', CLONE, 'pg01', '5000', 'role="Promoted"')] },
@@ -118,11 +118,11 @@ const ROWS: Record<string, [Layout, RegExp, Record<string, RegExp>?]> = {
   'a third node in standby mode': [{ ...vip, standbyMode: 'pg03' }, VIP_MOVES],
   'an address that is banned from the target': [
     vipAnd(location('cli-ban-vip-on-pg02', 'vip', 'pg02', '-INFINITY')),
-    refusedFor('the location constraint cli-ban-vip-on-pg02 \\(of vip\\)'),
+    refusedFor('location cli-ban-vip-on-pg02 \\(of vip\\)'),
   ],
   'an address that has failed on the target': [
     { ...vip, failedStart: 'vip pg02' },
-    refusedFor(`the colocation constraint vip-with-Promoted \\(of vip, ${CLONE}\\)`),
+    refusedFor(`colocation vip-with-Promoted \\(of vip, ${CLONE}\\)`),
   ],
   'a primary that follows its address': [
     {
@@ -133,13 +133,22 @@ const ROWS: Record<string, [Layout, RegExp, Record<string, RegExp>?]> = {
     },
     VIP_MOVES,
     // Sending the address along would leave no primary if the target failed.
-    { INFINITY: refusedFor(`the colocation constraint reversed \\(of ${CLONE}, vip\\)`) },
+    { INFINITY: refusedFor(`colocation reversed \\(of ${CLONE}, vip\\)`) },
   ],
-  'a blocked promotion': [blocking(CLONE, 'promote'), refusedFor('the order constraint waits')],
-  'a blocked demotion': [blocking(CLONE, 'demote'), refusedFor('the order constraint waits')],
-  'an address whose start is blocked': [blocking('vip', 'start', vip), /^Pacemaker would not move/],
-  'an address whose stop is blocked': [blocking('vip', 'stop', vip), /^Pacemaker would not move/],
-  'a group in which one start is blocked': [blocking('rep', 'start', group), /^Pacemaker would not move/],
+  'a blocked promotion': [blocking(CLONE, 'promote'), refusedFor('order waits')],
+  'a blocked demotion': [blocking(CLONE, 'demote'), refusedFor('order waits')],
+  'an address whose start is blocked': [
+    blocking('vip', 'start', vip),
+    /^pacemaker-(refuses-move|constraints-block)/,
+  ],
+  'an address whose stop is blocked': [
+    blocking('vip', 'stop', vip),
+    /^pacemaker-(refuses-move|constraints-block)/,
+  ],
+  'a group in which one start is blocked': [
+    blocking('rep', 'start', group),
+    /^pacemaker-(refuses-move|constraints-block)/,
+  ],
   'a blocked start of an unrelated resource': [
     blocking('web', 'start', { resources: [address('web', '10.0.0.7')] }),
     /^$/,
@@ -151,11 +160,25 @@ const ROWS: Record<string, [Layout, RegExp, Record<string, RegExp>?]> = {
     }),
     /^$/,
   ],
-  'a target in standby mode': [
-    { ...vip, standbyMode: 'pg02' },
-    /^Pacemaker would not move the primary to pg02, or not keep it there$/,
-  ],
+  'a target in standby mode': [{ ...vip, standbyMode: 'pg02' }, /^pacemaker-refuses-move pg02$/],
 };
+
+/** The code and the values of a finding, in one line. */
+function summaryOf({ code, values }: Finding): string {
+  const {
+    target,
+    causes = [],
+    actions = [],
+  } = values as { target?: string; causes?: CibConstraint[]; actions?: PlannedAction[] };
+  const parts = [
+    ...causes.map(({ kind, id, resources }) => {
+      const ids = [...new Set(resources.map((one) => one.id))].join(', ');
+      return `${kind} ${id}${ids && ` (of ${ids})`}`;
+    }),
+    ...actions.map(({ action, resource, from, node }) => `${action} ${resource} from ${from} to ${node}`),
+  ];
+  return `${code}${target === undefined ? '' : ` ${target}`}${parts.length === 0 ? '' : `: ${parts.join(', ')}`}`;
+}
 
 async function check(layout: Layout, expected: RegExp, given: Circumstances): Promise<void> {
   const schedule = (cib: string) => tools.schedule(cib, never);
@@ -169,7 +192,7 @@ async function check(layout: Layout, expected: RegExp, given: Circumstances): Pr
     60_000,
   );
   const findings = await forecaster.of('pg02', never);
-  assert.match(findings.map(({ text }) => text).join('\n'), expected);
+  assert.match(findings.map(summaryOf).join('\n'), expected);
   if (findings.some(({ weight }) => weight === 'forbids')) return;
   const followers = await forecaster.followersFor('pg02', never);
   const request = requestXml(CLONE, 'pg02', 'test', followers);

@@ -162,7 +162,10 @@ export class FakeBouncer implements Bouncer {
   async #reach(command: string, signal: AbortSignal): Promise<void> {
     await this.#until(() => this.#condition !== 'frozen', command, signal);
     if (this.#condition === 'down') {
-      throw new PgcmError('unavailable', `PgBouncer at ${this.name}: ${command}: nothing listens there`);
+      const cause = Object.assign(new Error('nothing listens there'), { code: 'ENOENT' });
+      throw new PgcmError('unavailable', `PgBouncer at ${this.name}: ${command}: ${cause.message}`, {
+        cause,
+      });
     }
     this.commands.push(command);
   }

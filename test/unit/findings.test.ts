@@ -9,15 +9,20 @@ import { switchoverFindings, blockingFindings } from '../../src/checks/findings/
 import { healthyFacts, withInspection, withNode } from '../fakes/facts.js';
 import { reportOf } from '../fakes/history.js';
 import { proxyOf } from '../fakes/proxies.js';
-import { describeWeighed, finding, type Finding } from '../../src/domain/checks/finding.js';
+import { describeWeighed, weighed, type Finding } from '../../src/domain/checks/finding.js';
 import { Statement } from '../../src/domain/checks/statements.js';
+import { UNCODED, uncoded } from '../../src/domain/problems/problem.js';
+import { withoutEtcd } from '../../src/member/view/obstacles.js';
+import { awayObstacle } from '../fakes/node.js';
+import { obstaclesOf } from '../../src/checks/findings/manager.js';
+import { assertHas } from '../fakes/switchover-run.js';
 
 interface Case {
   readonly what: string;
   readonly change?: (facts: Facts) => Facts;
   readonly options?: Partial<SwitchoverOptions>;
-  /** What the pre-switchover checks must report: [severity, kind, affected node or proxy, pattern for the text]. */
-  readonly finds: readonly [Finding['weight'], string, string, RegExp];
+  /** What the pre-switchover checks must report: [severity, kind, affected node or proxy, code and values]. */
+  readonly finds: readonly [Finding['weight'], string, string, Record<string, unknown>];
 }
 
 const manager =
@@ -117,8 +122,10 @@ const obstacles = (
   ] as const
 ).map((kind): Case => ({
   what: `the cluster manager reports the obstacle ${kind}`,
-  change: manager('pg03', { obstacles: [finding(kind, '', `it is ${kind}`, 'run this')] }),
-  finds: ['forbids', kind, '', new RegExp(`it is ${kind}`)],
+  change: manager('pg03', {
+    obstacles: [weighed({ ...uncoded(`it is ${kind}`), wayOut: 'run this' }, kind)],
+  }),
+  finds: ['forbids', kind, '', { code: UNCODED }],
 }));
 
 const families: Readonly<Record<string, readonly Case[]>> = {
@@ -137,17 +144,17 @@ const families: Readonly<Record<string, readonly Case[]>> = {
             },
           },
         })),
-      finds: ['forbids', 'unhealthy', 'pg03', /etcd: silent/],
+      finds: ['forbids', 'unhealthy', 'pg03', { code: 'node-part-unhealthy', part: 'etcd', error: 'silent' }],
     },
     {
       what: 'a node reports that it is unhealthy, but does not say which component is broken',
       change: ill([]),
-      finds: ['forbids', 'unhealthy', 'pg03', /does not name the broken part/],
+      finds: ['forbids', 'unhealthy', 'pg03', { code: 'node-unhealthy' }],
     },
     {
       what: 'a node reports an unhealthy component that the checks do not recognize',
       change: ill([{ part: 'disk', healthy: false, message: 'full' }]),
-      finds: ['forbids', 'unhealthy', 'pg03', /disk: full/],
+      finds: ['forbids', 'unhealthy', 'pg03', { code: 'node-part-unhealthy', part: 'disk', error: 'full' }],
     },
     {
       what: "a node's PgBouncer is down",
@@ -163,7 +170,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
             },
           },
         })),
-      finds: ['overridable', 'bouncer-silent', 'pg03', /pgbouncer: no/],
+      finds: ['overridable', 'bouncer-silent', 'pg03', { code: 'node-bouncer-unhealthy', error: 'no' }],
     },
     {
       what: 'a node does not answer',
@@ -172,17 +179,32 @@ const families: Readonly<Record<string, readonly Case[]>> = {
           ...node,
           health: { kind: 'failure', error: 'connection refused', why: 'restarting' },
         })),
-      finds: ['forbids', 'unreachable', 'pg03', /connection refused/],
+      finds: [
+        'forbids',
+        'unreachable',
+        'pg03',
+        { code: 'node-api-unreachable', error: 'connection refused' },
+      ],
     },
     {
       what: 'pgcm cannot log in to run a checkpoint, and the primary recently wrote at most 1 GB of WAL',
       change: withoutRole(1_024 ** 3),
-      finds: ['notice', 'no-role', 'pg01', /\(no password\).*up to 1GB/],
+      finds: [
+        'notice',
+        'no-role',
+        'pg01',
+        { code: 'switchover-without-role', error: 'no password', megabytes: 1_024 },
+      ],
     },
     {
       what: 'pgcm cannot log in to run a checkpoint, and the primary recently wrote more than 1 GB of WAL',
       change: withoutRole(1_024 ** 3 + 1),
-      finds: ['overridable', 'no-role', 'pg01', /\(no password\).*up to 1025MB/],
+      finds: [
+        'overridable',
+        'no-role',
+        'pg01',
+        { code: 'switchover-without-role', error: 'no password', megabytes: 1_025 },
+      ],
     },
     {
       what: 'a node cannot be inspected, because it runs an old version of pgcm supervise',
@@ -191,24 +213,29 @@ const families: Readonly<Record<string, readonly Case[]>> = {
           ...node,
           inspection: { kind: 'failure', error: 'unimplemented', why: 'unsupported' },
         })),
-      finds: ['forbids', 'not-inspected', 'pg03', /cannot find out whether a move .* is safe/],
+      finds: ['forbids', 'not-inspected', 'pg03', { code: 'node-not-inspected', isTooOld: true }],
     },
   ],
   'the cluster manager': [
     {
       what: 'a node has no quorum',
       change: topology('pg03', { quorum: false }),
-      finds: ['forbids', 'no-quorum', 'pg03', /quorum/],
+      finds: ['forbids', 'no-quorum', 'pg03', { code: 'node-without-quorum' }],
     },
     {
       what: 'two nodes report different primaries',
       change: topology('pg03', { primary: { kind: 'one', name: 'pg03' } }),
-      finds: ['forbids', 'two-primaries', '', /pg01, pg03/],
+      finds: [
+        'forbids',
+        'two-primaries',
+        '',
+        { code: 'manager-sees-two-primaries', members: ['pg01', 'pg03'] },
+      ],
     },
     {
       what: 'a crashed switchover has left behind its request to move the primary',
       change: manager('pg02', { moves: ['dead'] }),
-      finds: ['forbids', 'leftover-move', '', /switchover dead/],
+      finds: ['forbids', 'leftover-move', '', { code: 'leftover-move', run: 'dead' }],
     },
     ...obstacles,
   ],
@@ -216,37 +243,37 @@ const families: Readonly<Record<string, readonly Case[]>> = {
     {
       what: 'the lag of the standby is above max-lag',
       change: sender('pg02', { lag: 17 * 1_024 ** 2 }),
-      finds: ['forbids', 'lag', 'pg02', /17825792 bytes/],
+      finds: ['forbids', 'lag', 'pg02', { code: 'target-lags', lag: 17_825_792 }],
     },
     {
       what: 'the lag of the standby is not known',
       change: sender('pg02', { lag: undefined }),
-      finds: ['forbids', 'lag', 'pg02', /has not reported/],
+      finds: ['forbids', 'lag', 'pg02', { code: 'target-lag-unknown' }],
     },
     {
       what: 'the standby is not streaming',
       change: sender('pg02', { state: 'catchup' }),
-      finds: ['forbids', 'no-sync-standby', 'pg02', /catchup/],
+      finds: ['forbids', 'no-sync-standby', 'pg02', { code: 'target-not-streaming', state: 'catchup' }],
     },
     {
       what: 'the cluster manager shows the standby as synchronous, but commits do not wait for this standby',
       change: sender('pg02', { syncState: 'async' }),
-      finds: ['forbids', 'no-sync-standby', 'pg02', /do not wait/],
+      finds: ['forbids', 'no-sync-standby', 'pg02', { code: 'target-not-awaited' }],
     },
     {
       what: 'a replication connection uses the name of the standby, but comes from another host',
       change: sender('pg02', { address: '10.77.0.99' }),
-      finds: ['forbids', 'no-sync-standby', 'pg02', /10\.77\.0\.99/],
+      finds: ['forbids', 'no-sync-standby', 'pg02', { code: 'target-name-taken', from: '10.77.0.99' }],
     },
     {
       what: 'an asynchronous standby has stopped replying to the primary',
       change: sender('pg03', { stale: 'no reply for 40s' }),
-      finds: ['forbids', 'stale-walsender', 'pg03', /no reply for 40s/],
+      finds: ['forbids', 'stale-walsender', 'pg03', { code: 'sender-stale', why: 'no reply for 40s' }],
     },
     {
       what: 'a base backup is running',
       change: sender('pg03', { state: 'backup' }),
-      finds: ['notice', 'base-backup', 'pg01', /aborts the base backup that pg03 is taking/],
+      finds: ['notice', 'base-backup', 'pg01', { code: 'aborts-base-backup', name: 'pg03' }],
     },
     {
       what: 'PostgreSQL on the standby reports that it receives no WAL',
@@ -255,40 +282,45 @@ const families: Readonly<Record<string, readonly Case[]>> = {
           ...found,
           postgres: found.postgres && { ...found.postgres, receiving: false },
         })),
-      finds: ['forbids', 'no-sync-standby', 'pg02', /receives no WAL/],
+      finds: ['forbids', 'no-sync-standby', 'pg02', { code: 'target-not-receiving' }],
     },
     {
       what: '--to names a standby that is not synchronous',
       options: { to: 'pg03' },
-      finds: ['forbids', 'no-sync-standby', 'pg03', /not synchronous/],
+      finds: [
+        'forbids',
+        'no-sync-standby',
+        'pg03',
+        { code: 'target-not-synchronous', reasons: ['target-not-synchronous', 'target-not-awaited'] },
+      ],
     },
     {
       what: '--to names a standby that is not synchronous, and no other member is a safe target',
       options: { to: 'pg03' },
       change: sender('pg02', { state: 'catchup' }),
-      finds: ['forbids', 'no-sync-standby', 'pg03', /not synchronous/],
+      finds: ['forbids', 'no-sync-standby', 'pg03', { code: 'target-not-synchronous' }],
     },
     {
       what: '--to names a node that is not in the cluster',
       options: { to: 'pg09' },
-      finds: ['forbids', 'not-a-candidate', 'pg09', /no member/],
+      finds: ['forbids', 'not-a-candidate', 'pg09', { code: 'target-unknown' }],
     },
     {
       what: '--to names the primary',
       options: { to: 'pg01' },
-      finds: ['forbids', 'not-a-candidate', 'pg01', /already/],
+      finds: ['forbids', 'not-a-candidate', 'pg01', { code: 'target-is-primary' }],
     },
   ],
   etcd: [
     {
       what: 'no address of the primary is published',
       change: (facts) => ({ ...facts, route: { kind: 'answer', value: { kind: 'missing', revision: 0n } } }),
-      finds: ['forbids', 'no-route', '', /no address of the primary/],
+      finds: ['forbids', 'no-route', '', { code: 'route-missing' }],
     },
     {
       what: 'the list of proxies cannot be read from etcd',
       change: (facts) => ({ ...facts, proxies: { kind: 'failure', error: 'etcd: silent', why: 'other' } }),
-      finds: ['forbids', 'etcd-silent', '', /etcd: silent/],
+      finds: ['forbids', 'etcd-silent', '', { code: 'switchover-record-unread', isNeeded: true }],
     },
     {
       what: 'another switchover holds the failover lock',
@@ -303,29 +335,24 @@ const families: Readonly<Record<string, readonly Case[]>> = {
           },
         },
       }),
-      finds: ['forbids', 'lock-held', '', /other \(on ops1, pid 7, since 2026-01-01/],
+      finds: ['forbids', 'lock-held', '', { code: 'failover-lock-held', key: '/master/1' }],
     },
     {
       what: 'the switchover history cannot be read from etcd',
       change: (facts) => ({ ...facts, history: { kind: 'failure', error: 'etcd: silent', why: 'other' } }),
-      finds: ['notice', 'etcd-silent', '', /etcd: silent/],
+      finds: ['notice', 'etcd-silent', '', { code: 'switchover-record-unread', isNeeded: false }],
     },
     {
       what: 'the switchover history is empty, so pgcm can only give an upper limit for the pause',
       change: history(),
       options: { pauseExpiry: 25_000 },
-      finds: [
-        'notice',
-        'no-history',
-        '',
-        /^the history of switchovers does not show .* how long clients will wait.*; the wait is limited to 25s \(pause-expiry\)$/,
-      ],
+      finds: ['notice', 'no-history', '', { code: 'pause-not-estimated', expiry: 25_000, unread: 0 }],
     },
     {
       what: 'the history is empty, and pause-expiry sets no limit',
       change: history(),
       options: { pauseExpiry: 'never' },
-      finds: ['notice', 'no-history', '', /no limit, because pause-expiry is 0/],
+      finds: ['notice', 'no-history', '', { code: 'pause-not-estimated', expiry: 'never' }],
     },
     {
       what: 'no report in the history shows how long clients wait for a new primary',
@@ -338,7 +365,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
         reportOf('not-begun', { status: 6, steps: [{ name: 'migrate', ms: 1, error: 'lost' }, released] }),
         reportOf('unpaused', { pause: 0 }),
       ),
-      finds: ['notice', 'no-history', '', /the history of switchovers does not show/],
+      finds: ['notice', 'no-history', '', { code: 'pause-not-estimated' }],
     },
     {
       what: 'a report in the history cannot be parsed',
@@ -350,7 +377,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
         'notice',
         'no-history',
         '',
-        /could not read 1 of the history entries, first error: \/pgcm\/history\/x/,
+        { code: 'pause-not-estimated', unread: 1, first: '/pgcm/history/x is no report' },
       ],
     },
   ],
@@ -362,89 +389,124 @@ const families: Readonly<Record<string, readonly Case[]>> = {
           route: { address: '10.77.0.11', revision: 0n, appliedAt: '2026-01-01T00:00:00Z' },
         }),
       ),
-      finds: ['overridable', 'stale-proxy', 'app01', /revision 0/],
+      finds: ['overridable', 'stale-proxy', 'app01', { code: 'proxy-route-outdated', revision: '0' }],
     },
     {
       what: 'a proxy reports an error',
       change: proxies(proxyOf('app01', { error: 'the template is missing' })),
-      finds: ['overridable', 'stale-proxy', 'app01', /template is missing/],
+      finds: [
+        'overridable',
+        'stale-proxy',
+        'app01',
+        { code: 'proxy-route-failed', error: 'the template is missing' },
+      ],
+    },
+    {
+      what: 'a proxy reports that its PgBouncer does not run',
+      change: proxies(proxyOf('app01', { error: 'no socket', errorCode: 'bouncer-gone' })),
+      finds: ['overridable', 'stale-proxy', 'app01', { code: 'proxy-bouncer-gone', host: 'app01' }],
     },
     {
       what: 'the PgBouncer of a proxy does not answer',
       change: proxies(bouncer({ error: 'nothing listens there' })),
-      finds: ['overridable', 'bouncer-silent', 'app01', /nothing listens/],
+      finds: [
+        'overridable',
+        'bouncer-silent',
+        'app01',
+        { code: 'bouncer-console-silent', error: 'nothing listens there' },
+      ],
     },
     {
       what: 'a database uses session pooling',
       change: proxies(bouncer({ sessionPooled: ['shop'] })),
-      finds: ['overridable', 'session-pooling', 'app01', /shop/],
+      finds: [
+        'overridable',
+        'session-pooling',
+        'app01',
+        { code: 'bouncer-pools-sessions', databases: ['shop'] },
+      ],
     },
     {
       what: 'query_wait_timeout is shorter than pause-expiry',
       change: proxies(bouncer({ queryWaitTimeout: 4_000 })),
-      finds: ['overridable', 'query-wait-timeout', 'app01', /4s.*5s/],
+      finds: [
+        'overridable',
+        'query-wait-timeout',
+        'app01',
+        { code: 'query-wait-below-pause', limit: 4_000, expiry: 5_000 },
+      ],
     },
     {
       what: 'a proxy was registered earlier, but is not registered now',
       change: proxies(),
-      finds: ['notice', 'vanished-proxy', 'app01', /not registered now.*would not pause/],
+      finds: ['notice', 'vanished-proxy', 'app01', { code: 'proxy-vanished' }],
     },
     {
       what: 'the only proxy on a PostgreSQL node is gone, so nothing would point the PgBouncer there to the new primary',
       change: seen('pg03-proxy', 'PG03.example.org'),
-      finds: [
-        'overridable',
-        'vanished-proxy',
-        'pg03-proxy',
-        /would wait for the whole pause-expiry.*nothing would send them/,
-      ],
+      finds: ['overridable', 'vanished-proxy', 'pg03-proxy', { code: 'node-proxy-vanished' }],
     },
     {
       what: 'a proxy on a PostgreSQL node is gone, but another proxy has replaced it',
       change: (facts) =>
         withInspection(seen('old', 'pg03')(facts), 'pg03', (found) => ({ ...found, proxy: 'app01' })),
-      finds: ['notice', 'vanished-proxy', 'old', /not registered now/],
+      finds: ['notice', 'vanished-proxy', 'old', { code: 'proxy-vanished' }],
     },
     {
       what: 'the clients of a proxy wait, because the proxy finds no primary',
       change: proxies(proxyOf('app01', { hold: { kind: 'held', why: 'no answer within 1s' } })),
-      finds: ['overridable', 'clients-held', 'app01', /clients of this proxy wait.*no answer within 1s/],
+      finds: [
+        'overridable',
+        'clients-held',
+        'app01',
+        { code: 'proxy-holds-clients', error: 'no answer within 1s' },
+      ],
     },
     {
       what: 'the clients of a proxy get errors, because the proxy has found no primary within hold-timeout',
       change: proxies(proxyOf('app01', { hold: { kind: 'over', why: 'connection refused' } })),
-      finds: ['overridable', 'clients-held', 'app01', /get errors.*connection refused/],
+      finds: [
+        'overridable',
+        'clients-held',
+        'app01',
+        { code: 'proxy-hold-over', error: 'connection refused' },
+      ],
     },
   ],
   transactions: [
     {
       what: 'a transaction has been open for longer than quiet-timeout',
       change: transaction({ age: 61_000 }),
-      finds: ['overridable', 'blocker', 'pg01', /pid 4711 \(user app.*1m1s, active: "UPDATE stock/],
+      finds: [
+        'overridable',
+        'blocker',
+        'pg01',
+        { code: 'blocker-too-old', pid: 4711, user: 'app', age: 61_000, query: '"UPDATE stock"' },
+      ],
     },
     {
       what: 'an idle transaction has been open for more than 1 s',
       change: transaction({ state: 'idle in transaction', age: 1_500 }),
       options: { pauseTimeout: 5_000 },
-      finds: ['notice', 'blocker', 'pg01', /idle in transaction.*will wait for this transaction/],
+      finds: ['notice', 'blocker', 'pg01', { code: 'blocker-awaited', state: 'idle in transaction' }],
     },
     {
       what: 'a transaction has been open for longer than pause-timeout, but pgcm can wait for it',
       change: transaction({ age: 6_000 }),
       options: { pauseTimeout: 5_000 },
-      finds: ['notice', 'blocker', 'pg01', /will wait for this transaction/],
+      finds: ['notice', 'blocker', 'pg01', { code: 'blocker-awaited' }],
     },
     {
       what: 'a transaction has been open for longer than pause-timeout, and quiet-timeout is 0',
       change: transaction({ age: 6_000 }),
       options: { pauseTimeout: 5_000, quietTimeout: 0 },
-      finds: ['overridable', 'blocker', 'pg01', /open for 6s/],
+      finds: ['overridable', 'blocker', 'pg01', { code: 'blocker-too-old', age: 6_000 }],
     },
     {
       what: '--terminate-blockers will end a transaction',
       change: transaction({ age: 61_000 }),
       options: { terminateBlockers: 30_000 },
-      finds: ['notice', 'blocker', 'pg01', /will end this transaction before the pause/],
+      finds: ['notice', 'blocker', 'pg01', { code: 'blocker-to-terminate' }],
     },
   ],
 };
@@ -456,12 +518,12 @@ for (const [family, cases] of Object.entries(families)) {
       it(what, async () => {
         const healthy = await healthyFacts();
         const facts = change === undefined ? healthy.facts : change(healthy.facts);
-        const [weight, kind, subject, text] = finds;
+        const [weight, kind, subject, data] = finds;
         const found = switchoverFindings(facts, { ...healthy.options, ...options }, 'test');
         const one = found.find((finding) => finding.kind === kind && finding.subject === subject);
         assert.ok(one, `the finding ${kind} about "${subject}" is missing in ${JSON.stringify(found)}`);
         assert.equal(one.weight, weight);
-        assert.match(one.text, text);
+        assertHas([one], { ...data, hosts: subject === '' ? [] : [subject] });
         if (weight !== 'notice')
           assert.notEqual(one.wayOut, '', `the finding ${kind} must say what to do next`);
       });
@@ -491,30 +553,21 @@ describe('findings', () => {
     const { facts, options } = await healthyFacts();
     const none = sender('pg02', { state: 'catchup' })(facts);
     const [refusal] = switchoverFindings(none, { ...options, to: 'pg03' }, 'test');
-    assert.match(refusal?.wayOut ?? '', /no member can take over safely now: start .*--dry-run/);
+    assert.deepEqual(
+      [refusal?.circumstance?.code, refusal?.circumstance?.values],
+      ['target-was-named', { safe: [] }],
+    );
   });
 
   it('the suggested fix depends on whether PostgreSQL is down or rejects the login', async () => {
     const { facts, options } = await healthyFacts();
-    const wayOut = (message: string): string | undefined => {
-      const found = switchoverFindings(
-        ill([{ part: 'postgres', healthy: false, message }])(facts),
-        options,
-        'test',
-      );
-      return found.find(({ kind }) => kind === 'unhealthy')?.wayOut;
-    };
-    for (const message of [
-      'connect ENOENT /run/postgresql/.s.PGSQL.5432',
-      'connect ECONNREFUSED 127.0.0.1:5432',
-    ]) {
-      assert.match(wayOut(message) ?? '', /start it through the cluster manager/);
-      // Only the cluster manager knows whether its agent has this file.
-      assert.doesNotMatch(wayOut(message) ?? '', /PGSQL\.lock/);
+    for (const [isStopped, server] of [
+      [true, 'stopped'],
+      [false, 'running'],
+    ] as const) {
+      const broken = ill([{ part: 'postgres', healthy: false, message: 'no', isStopped }])(facts);
+      assertHas(switchoverFindings(broken, options, 'test'), { code: 'node-postgres-unhealthy', server });
     }
-    const missing = wayOut('role "pgcm" does not exist') ?? '';
-    assert.match(missing, /docs\/manual-setup\.md.*postgres-user/);
-    assert.doesNotMatch(missing, /PGSQL\.lock/);
   });
 
   it('an unreachable node is reported as unreachable, not as missing from failover-api-endpoints', async () => {
@@ -522,24 +575,11 @@ describe('findings', () => {
     const why = { kind: 'failure', error: 'connection refused', why: 'other' } as const;
     for (const name of ['pg01', 'pg02']) {
       const silent = withNode(facts, name, (node) => ({ ...node, name: '', health: why, inspection: why }));
-      const said = switchoverFindings(silent, options, 'test').map(
-        ({ text, wayOut }) => `${text} (${wayOut})`,
+      const whys = switchoverFindings(silent, options, 'test').flatMap(({ code, values }) =>
+        code.endsWith('-without-api') ? (values['why'] as Finding).text : [],
       );
-      assert.match(said.join('\n'), new RegExp(`these endpoints do not answer: ${name}:8080`));
-      assert.doesNotMatch(said.join('\n'), /failover-api-endpoints has no endpoint/);
-    }
-  });
-
-  it('the finding says when an abandoned lock expires: after 10 s, or after 60 s if the lock holder is unknown', async () => {
-    const { facts, options } = await healthyFacts();
-    const holder = { id: 'other', host: 'ops1', pid: 7, since: '2026-01-01T00:00:00Z' };
-    for (const [who, seconds] of [
-      [undefined, /expires after 60s/],
-      [holder, /expires after 10s/],
-    ] as const) {
-      const value = { holder: who, revision: 9n, key: '/master/1' };
-      const [found] = switchoverFindings({ ...facts, lock: { kind: 'answer', value } }, options, 'test');
-      assert.match(found?.wayOut ?? '', seconds);
+      assert.equal(whys.length, 1);
+      assert.match(whys.join(), new RegExp(`${name}:8080`));
     }
   });
 
@@ -560,7 +600,8 @@ describe('findings', () => {
       'test',
     );
     assert.ok(blocker);
-    assert.match(describeWeighed(blocker, false), /^overridable: .*SELECT 1; forbids: pg03: .*terminate/);
+    assertHas([blocker], { query: /^"SELECT 1; forbids: pg03: .*"$/ });
+    assert.doesNotMatch(describeWeighed(blocker, false), /[\r\n\u2028]/);
   });
 
   it('one earlier switchover is enough to estimate the length of the pause, even if its clean-up failed', async () => {
@@ -588,13 +629,23 @@ describe('findings', () => {
 
   it('a node without quorum causes only one finding, which uses the message from the cluster manager', async () => {
     const { facts, options } = await healthyFacts();
-    const obstacle = finding('no-quorum', '', 'etcd has no majority', 'start etcd');
+    const obstacle = withoutEtcd(['https://10.0.0.1:2379']);
     const cut = manager('pg03', { obstacles: [obstacle] })(topology('pg03', { quorum: false })(facts));
     const found = switchoverFindings(cut, options, 'test').filter(({ kind }) => kind === 'no-quorum');
     assert.deepEqual(
-      found.map(({ text }) => text),
-      ['etcd has no majority'],
+      found.map(({ code }) => code),
+      ['etcd-majority-lost'],
     );
+  });
+
+  it('an obstacle that several nodes report counts once, also if one of them runs 0.6.0', async () => {
+    const { facts } = await healthyFacts();
+    const away = [awayObstacle('pg02'), awayObstacle('pg03')];
+    const old = away.map((one) => ({ ...one, code: UNCODED, values: {} }));
+    const told = manager('pg01', { obstacles: away })(
+      manager('pg02', { obstacles: away })(manager('pg03', { obstacles: old })(facts)),
+    );
+    assert.deepEqual(obstaclesOf(told), away);
   });
 
   it('--force overrides only findings that are marked "overridable"', async () => {

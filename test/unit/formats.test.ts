@@ -84,7 +84,7 @@ describe('what a member tells pgcm status', () => {
         obstacles.map((one) => [one.kind, one.weight]),
         [[kind, 'forbids']],
       );
-      assert.equal(obstacles[0]?.wayOut.includes('pgcm adopt'), kind === 'unusable-record');
+      assert.equal(obstacles[0]?.code === 'entitlement-unusable', kind === 'unusable-record');
     });
   }
 

@@ -5,7 +5,8 @@ import { PgcmError } from '../../src/domain/errors.js';
 import type { Move, Pausing } from '../../src/operations/switchover/context.js';
 import { outcomeOf } from '../../src/operations/switchover/outcome.js';
 import type { PipelineResult } from '../../src/operations/switchover/pipeline.js';
-import { notice } from '../../src/domain/checks/finding.js';
+import { asNotice, weighed } from '../../src/domain/checks/finding.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
 
 const address = parseAddress('10.77.0.12');
 const target = { name: 'pg02', address };
@@ -39,53 +40,53 @@ interface Case {
   readonly writable?: string;
   readonly interrupted?: boolean;
   readonly status: number;
-  readonly says: RegExp;
+  readonly code: string;
 }
 
 const cases: readonly Case[] = [
-  { what: 'the switchover succeeded', result: {}, move: moves.done, status: 0, says: /primary is pg02/ },
+  { what: 'the switchover succeeded', result: {}, move: moves.done, status: 0, code: 'switchover-done' },
   {
     what: 'pgcm received a signal, but the switchover still succeeded',
     result: {},
     move: moves.done,
     interrupted: true,
     status: 0,
-    says: /pg02/,
+    code: 'switchover-done',
   },
   {
     what: 'the primary was moved, but the clean-up failed',
     result: { cleanupFailures: left },
     move: moves.done,
     status: 6,
-    says: /rejoin: .*pg_rewind/,
+    code: 'switchover-done-unclean',
   },
   {
     what: 'the switchover was refused in the step "check"',
     result: { failure: failure('check', 'refused') },
     move: moves.no,
     status: 3,
-    says: /^check: why$/,
+    code: 'switchover-refused',
   },
   {
     what: 'another switchover holds the failover lock',
     result: { failure: failure('lock', 'lock-held') },
     move: moves.no,
     status: 3,
-    says: /^lock/,
+    code: 'switchover-refused',
   },
   {
     what: 'etcd does not answer',
     result: { failure: failure('lock') },
     move: moves.no,
     status: 4,
-    says: /no client was paused/,
+    code: 'switchover-undone',
   },
   {
     what: 'the pause request was refused before any client had to wait',
     result: { failure: failure('pause', 'refused') },
     move: moves.no,
     status: 4,
-    says: /no client was paused/,
+    code: 'switchover-undone',
   },
   {
     what: 'the pause failed after it had begun',
@@ -93,7 +94,7 @@ const cases: readonly Case[] = [
     move: moves.no,
     paused: true,
     status: 4,
-    says: /rolled back, and the primary was not moved/,
+    code: 'switchover-undone',
   },
   {
     what: 'a signal interrupted the switchover before the move',
@@ -101,7 +102,7 @@ const cases: readonly Case[] = [
     move: moves.no,
     interrupted: true,
     status: 143,
-    says: /SIGTERM: no client was paused, and the primary was not moved/,
+    code: 'switchover-interrupted',
   },
   {
     what: 'the switchover was rolled back, but the clean-up failed',
@@ -109,7 +110,7 @@ const cases: readonly Case[] = [
     move: moves.no,
     paused: true,
     status: 6,
-    says: /the primary was not moved, but the clean-up failed/,
+    code: 'switchover-undone-unclean',
   },
   {
     what: 'the move was requested, but did not complete in time',
@@ -118,7 +119,7 @@ const cases: readonly Case[] = [
     paused: true,
     writable: 'pg01',
     status: 5,
-    says: /did not see the move finish: .*pg01 accepts writes now/,
+    code: 'switchover-in-doubt',
   },
   {
     what: 'the move did not complete in time, and no node is known to accept writes',
@@ -126,7 +127,7 @@ const cases: readonly Case[] = [
     move: moves.half,
     paused: true,
     status: 5,
-    says: /does not know which node to send clients to/,
+    code: 'switchover-in-doubt',
   },
 ];
 
@@ -138,7 +139,7 @@ describe('the outcome and exit status of `pgcm failover`', () => {
     ['catch-up', 'blocker', false, 4],
   ] as const) {
     it(`exit status ${status}: "${step}" refuses after the finding "${kind}", and ${paused ? 'clients have' : 'nobody has'} waited`, () => {
-      const findings = [notice('lag', 'pg03', '', ''), notice(kind, 'pg01', '', '')];
+      const findings = (['lag', kind] as const).map((one) => asNotice(weighed(uncoded(''), one)));
       const outcome = outcomeOf(
         { failure: failure(step, 'refused'), cleanupFailures: [], steps: [] },
         {
@@ -154,7 +155,7 @@ describe('the outcome and exit status of `pgcm failover`', () => {
     });
   }
 
-  for (const { what, result, move, paused, writable, interrupted, status, says } of cases) {
+  for (const { what, result, move, paused, writable, interrupted, status, code } of cases) {
     it(`exit status ${status}: ${what}`, () => {
       const outcome = outcomeOf(
         { failure: undefined, cleanupFailures: [], steps: [], ...result },
@@ -162,7 +163,7 @@ describe('the outcome and exit status of `pgcm failover`', () => {
         interrupted ? interrupt : undefined,
       );
       assert.equal(outcome.status, status, outcome.message);
-      assert.match(outcome.message, says);
+      assert.equal(outcome.code, code);
     });
   }
 });

@@ -11,6 +11,7 @@ import { hasCode } from '../../src/domain/errors.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import type { Finding } from '../../src/domain/checks/finding.js';
+import { assertHas } from '../fakes/switchover-run.js';
 
 useVirtualTime();
 
@@ -50,6 +51,9 @@ function only(given: Parameters<typeof obstacles>[0]): Finding {
   return first ?? assert.fail('exactly one obstacle was expected, but none was reported');
 }
 
+const has = (given: Parameters<typeof obstacles>[0], expected: Record<string, unknown>): void =>
+  assertHas([only(given)], expected);
+
 const location = (attributes: string, inner = ''): string =>
   `<constraints><rsc_location ${attributes}>${inner}</rsc_location></constraints>`;
 
@@ -61,34 +65,28 @@ describe('obstacles to a switchover in Pacemaker', () => {
   it('maintenance mode is reported only once, although it makes every resource unmanaged', () => {
     const found = only({ mon: fixture('crm_mon', 'maintenance.xml') });
     assert.equal(found.kind, 'maintenance');
-    assert.match(found.text, /cluster is in maintenance mode/);
-    assert.equal(found.wayOut, 'run: crm_attribute --name maintenance-mode --delete');
+    assert.equal(found.code, 'pacemaker-maintenance');
   });
 
   it('these are obstacles: an unmanaged clone, stop-all-resources, and a node in maintenance or standby mode', () => {
     const unmanaged = healthy.replace('unique="false" managed="true"', 'unique="false" managed="false"');
-    assert.match(only({ mon: unmanaged }).wayOut, /--resource msPostgresql --meta .*is-managed/);
+    has({ mon: unmanaged }, { code: 'pacemaker-unmanaged', resource: 'msPostgresql' });
     const stopped = healthy.replace('stop-all-resources="false"', 'stop-all-resources="true"');
-    assert.match(only({ mon: stopped }).text, /stop-all-resources/);
+    has({ mon: stopped }, { code: 'pacemaker-stops-all' });
     const pg02 = (attribute: string): string =>
       healthy.replace(
         new RegExp(`(<node name="pg02" id="2" online="true"[^>]*?) ${attribute}="false"`),
         `$1 ${attribute}="true"`,
       );
-    assert.deepEqual(only({ mon: pg02('maintenance') }), {
-      weight: 'forbids',
-      kind: 'maintenance',
-      subject: '',
-      text: 'pg02 is in maintenance mode',
-      wayOut: 'run: crm_attribute --node pg02 --name maintenance --delete',
-    });
-    const leaving = only({ mon: pg02('standby') });
-    assert.deepEqual([leaving.weight, leaving.kind], ['forbids', 'maintenance']);
-    assert.match(leaving.text, /^pg02 is in standby mode, but PostgreSQL still runs there/);
-    assert.match(leaving.wayOut, /run: crm_standby --node pg02 --delete$/);
-    const afterFailure = only({ mon: pg02('standby_onfail') });
-    assert.match(afterFailure.text, /an action failed on this node/);
-    assert.match(afterFailure.wayOut, /run: crm_resource --cleanup --node pg02$/);
+    for (const [attribute, expected] of [
+      ['maintenance', { code: 'pacemaker-node-maintenance' }],
+      ['standby', { code: 'pacemaker-node-leaving', cause: 'standby' }],
+      ['standby_onfail', { code: 'pacemaker-node-leaving', cause: 'standby-onfail' }],
+    ] as const) {
+      const found = only({ mon: pg02(attribute) });
+      assert.deepEqual([found.weight, found.kind, found.subject], ['forbids', 'maintenance', '']);
+      assertHas([found], { ...expected, hosts: ['pg02'] });
+    }
   });
 
   /** pg03 with these attributes, and without PostgreSQL. */
@@ -100,18 +98,17 @@ describe('obstacles to a switchover in Pacemaker', () => {
     );
 
   it('a node in standby mode, or offline, is only away once PostgreSQL is down there', () => {
-    for (const [attributes, text, wayOut] of [
-      [{ standby: true }, /^pg03 is in standby mode:/, /^run: crm_standby --node pg03 --delete/],
-      [{ standby_onfail: true }, /an action failed/, /run: crm_resource --cleanup --node pg03/],
-      [{ online: false }, /^pg03 is offline:/, /systemctl start corosync pacemaker/],
-      [{ online: false, standby: true }, /offline and in standby mode/, /pacemaker; then run: crm_standby/],
+    for (const [attributes, causes] of [
+      [{ standby: true }, ['standby']],
+      [{ standby_onfail: true }, ['standby-onfail']],
+      [{ online: false }, ['offline']],
+      [{ online: false, standby: true }, ['offline', 'standby']],
     ] as const) {
       const found = only({ mon: emptied(attributes) });
       assert.equal(found.weight, 'notice');
       assert.equal(awayAmong([found], 'pg03'), found);
       assert.equal(awayAmong([found], 'pg0'), undefined);
-      assert.match(found.text, text);
-      assert.match(found.wayOut, wayOut);
+      assertHas([found], { code: 'pacemaker-node-away', causes });
     }
   });
 
@@ -125,23 +122,22 @@ describe('obstacles to a switchover in Pacemaker', () => {
 
   it('the way back names the lock file only for the agent that has it', () => {
     const mon = emptied({ standby: true });
-    assert.match(only({ mon }).wayOut, /PGSQL\.lock/);
+    has({ mon }, { hasLockFile: true });
     const own = mon.replaceAll('ocf:heartbeat:pgsql', 'ocf:pgcm:postgresql');
-    assert.equal(only({ mon: own }).wayOut, 'run: crm_standby --node pg03 --delete');
+    has({ mon: own }, { hasLockFile: false });
   });
 
   it('the maintenance of one node is not taken for an unmanaged resource', () => {
     const mon = healthy
       .replace(/(<node name="pg01" id="1"[^>]*? maintenance=)"false"/, '$1"true"')
       .replace(/(role="Promoted"[^>]*? managed=)"true"/, '$1"false"');
-    assert.equal(only({ mon }).text, 'pg01 is in maintenance mode');
+    has({ mon }, { code: 'pacemaker-node-maintenance', hosts: ['pg01'] });
   });
 
   it('the agent PAF is reported, because pgcm does not support it', () => {
     const found = only({ mon: healthy.replaceAll('ocf:heartbeat:pgsql', 'ocf:heartbeat:pgsqlms') });
     assert.equal(found.kind, 'unsupported-agent');
-    assert.match(found.text, /ocf:heartbeat:pgsqlms \(PAF\)/);
-    assert.match(found.wayOut, /ocf:pgcm:postgresql.*ocf:heartbeat:pgsql/);
+    assertHas([found], { agent: 'ocf:heartbeat:pgsqlms' });
   });
 
   it('an unclean node is reported', () => {
@@ -151,18 +147,24 @@ describe('obstacles to a switchover in Pacemaker', () => {
     );
     const found = only({ mon });
     assert.equal(found.kind, 'unclean-node');
-    assert.match(found.wayOut, /stonith_admin --confirm pg03/);
+    assert.deepEqual(found.hosts, ['pg03']);
   });
 
   it('a failed action is reported, with advice about the lock file if the agent uses one', () => {
     const found = only({ mon: fixture('crm_mon', 'moved.xml') });
     assert.equal(found.kind, 'failed-action');
-    assert.equal(found.text, 'monitor of pgsql failed on pg03 at 2026-11-21 13:05:54Z: not running');
-    assert.match(found.wayOut, /crm_resource --cleanup --resource msPostgresql --node pg03$/);
-    const locked = only({ mon: fixture('crm_mon', 'moved.xml'), lockFile: '/tmp/PGSQL.lock' });
-    assert.match(
-      locked.wayOut,
-      /the old primary cannot start while the file \/tmp\/PGSQL\.lock exists; .* not diverged from the new primary, delete this file/,
+    assertHas([found], {
+      hosts: ['pg03'],
+      task: 'monitor',
+      primitive: 'pgsql',
+      at: '2026-11-21 13:05:54Z',
+      exit: 'not running',
+      status: undefined,
+      lockFile: undefined,
+    });
+    has(
+      { mon: fixture('crm_mon', 'moved.xml'), lockFile: '/tmp/PGSQL.lock' },
+      { lockFile: '/tmp/PGSQL.lock' },
     );
   });
 
@@ -171,9 +173,9 @@ describe('obstacles to a switchover in Pacemaker', () => {
       healthy.replace('<status code', `<failures>${text}</failures><status code`);
     const failure = (key: string): string =>
       `<failure op_key="${key}" node="pg01" exitstatus="error" exitreason="disk &lt;full&gt;" exitcode="1" call="7" status="Timed Out" task="start"/>`;
-    assert.equal(
-      only({ mon: failures(failure('pgsql_start_0')) }).text,
-      'start of pgsql failed on pg01: error (Timed Out): disk <full>',
+    has(
+      { mon: failures(failure('pgsql_start_0')) },
+      { hosts: ['pg01'], task: 'start', exit: 'error', status: 'Timed Out', reason: 'disk <full>' },
     );
     assert.deepEqual(obstacles({ mon: failures(failure('fencing_monitor_60000')) }), []);
     assert.deepEqual(obstacles({ mon: failures(failure('pgsql_other_start_0')) }), []);
@@ -183,7 +185,7 @@ describe('obstacles to a switchover in Pacemaker', () => {
     const mon = healthy.replace('role="Promoted" active="true" orphaned="false" blocked="false"', (text) =>
       text.replace('blocked="false"', 'blocked="true"'),
     );
-    assert.match(only({ mon }).text, /pgsql is blocked on pg01/);
+    has({ mon }, { code: 'pacemaker-instance-blocked', hosts: ['pg01'], primitive: 'pgsql' });
   });
 
   it('a busy controller and a joining node are reported, and a pending monitor action is ignored', () => {
@@ -191,27 +193,27 @@ describe('obstacles to a switchover in Pacemaker', () => {
     const controller = parseControllerState(fixture('crmadmin', 'moving.xml'));
     const found = only({ mon: moving, controller });
     assert.equal(found.kind, 'pending-action');
-    assert.match(found.text, /S_TRANSITION_ENGINE/);
+    assertHas([found], { state: 'S_TRANSITION_ENGINE' });
     const marked = healthy.replace('nodes_running_on="1">', 'nodes_running_on="1" pending="Monitoring">');
     assert.notEqual(marked, healthy);
     assert.deepEqual(obstacles({ mon: marked }), []);
     const joining = healthy.replace('pending="false"', 'pending="true"');
-    assert.match(only({ mon: joining }).text, /pg01 is joining/);
+    has({ mon: joining }, { code: 'pacemaker-node-joining', hosts: ['pg01'] });
   });
 
   it('bans and location preferences set by an administrator are reported, unless they have expired', () => {
     assert.deepEqual(
-      obstacles({ constraints: operators }).map(({ kind, text }) => [kind, text]),
+      obstacles({ constraints: operators }).map(({ kind, hosts, values }) => [
+        kind,
+        hosts,
+        values['id'],
+        values['role'],
+      ]),
       [
-        ['ban', 'the constraint cli-ban-msPostgresql-on-pg02 bans msPostgresql (role Promoted) from pg02'],
-        ['preference', 'the constraint cli-prefer-msPostgresql binds msPostgresql (role Promoted) to pg01'],
-        ['preference', 'the constraint operators-choice binds msPostgresql (role Promoted) to pg03'],
+        ['ban', ['pg02'], 'cli-ban-msPostgresql-on-pg02', 'Promoted'],
+        ['preference', ['pg01'], 'cli-prefer-msPostgresql', 'Promoted'],
+        ['preference', ['pg03'], 'operators-choice', 'Promoted'],
       ],
-    );
-    const [ban] = obstacles({ constraints: operators });
-    assert.match(
-      ban?.wayOut ?? '',
-      /cibadmin --delete --xml-text '<rsc_location id="cli-ban-msPostgresql-on-pg02"\/>'/,
     );
   });
 

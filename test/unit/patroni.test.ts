@@ -330,18 +330,18 @@ describe('Patroni', () => {
       ]);
     });
 
-    const accesses: readonly (readonly [number, string, RegExp])[] = [
-      [401, 'not authenticated', /patroni-password-file/],
-      [403, 'Access is denied', /restapi\.allowlist/],
-      [403, 'client certificate required', /patroni-tls-cert/],
-      [404, '', /patroni-urls/],
+    const accesses: readonly (readonly [number, string, string])[] = [
+      [401, 'not authenticated', 'patroni-wrong-login'],
+      [403, 'Access is denied', 'patroni-address-refused'],
+      [403, 'client certificate required', 'patroni-needs-certificate'],
+      [404, '', 'patroni-wrong-url'],
     ];
-    for (const [status, text, wayOut] of accesses) {
+    for (const [status, text, code] of accesses) {
       it(`reports an obstacle if Patroni refuses access with ${status} ${text}`, async () => {
         fake.answer = (_member, method) => (method === 'POST' ? [status, text] : undefined);
         const [found, ...others] = (await manager.inspect(never)).obstacles;
         assert.equal(found?.kind, 'no-access');
-        assert.match(found.wayOut, wayOut);
+        assert.equal(found.code, code);
         assert.deepEqual(others, []);
       });
     }

@@ -217,7 +217,7 @@ describe('the proxy', () => {
     down.stop();
     routes.put(FIRST);
     start();
-    await eventually(() => proxy.state.kind === 'failing');
+    await eventually(() => proxy.state.kind === 'failing' && proxy.state.isBouncerGone === true);
     assert.deepEqual(config.writes, [FIRST]);
     await eventually(() => up.count('RELOAD') === 1);
     assert.equal(log.of(events.routeApplied).length, 0);
@@ -247,7 +247,7 @@ describe('the proxy', () => {
     bouncer.file = () => undefined;
     routes.put(FIRST);
     start();
-    await eventually(() => proxy.state.kind === 'failing');
+    await eventually(() => proxy.state.kind === 'failing' && proxy.state.isBouncerGone === undefined);
     assert.match(
       String(log.of(events.pgbouncerError)[0]?.['error']),
       /PgBouncer at a did not switch to the primary 10\.0\.0\.1 within 1s after RELOAD: it has no database app\. The log of PgBouncer/,

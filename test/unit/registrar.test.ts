@@ -95,6 +95,14 @@ describe('the registration of a proxy', () => {
     }
   });
 
+  it('publishes an error with its code', async () => {
+    const route = { address: parseAddress('10.0.0.1'), revision: 1n };
+    states.set({ kind: 'failing', route, attempt: 1, problems: ['no socket'], isBouncerGone: true });
+    await eventually(() => told.at(-1)?.errorCode === 'bouncer-gone');
+    states.set({ kind: 'failing', route, attempt: 2, problems: ['no template'] });
+    await eventually(() => told.at(-1)?.errorCode === 'route-failed');
+  });
+
   it('publishes an address that is absent, and that it has appeared', async () => {
     for (const isAbsent of [true, false]) {
       listen = [{ address: '172.17.0.1', isAbsent }];

@@ -11,6 +11,7 @@ import { leftovers, nothing, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster, hang } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { awayObstacle } from '../fakes/node.js';
+import { nodeFinding } from '../../src/domain/problems/switchover/nodes.js';
 
 useVirtualTime();
 
@@ -111,7 +112,8 @@ describe('a switchover from pg01 to pg02 while a member is down', () => {
     });
     const { status, message } = await failover();
     assert.equal(status, 0, message);
-    assert.match(JSON.stringify(cluster.log.of('check.waiting')), /registered under another name/);
+    const { text } = nodeFinding('host-just-lost', 'pg03', { endpoint: 'pg03:8080' });
+    assert.ok(cluster.log.of('check.waiting').some(({ msg }) => msg?.includes(text)));
   });
 
   it('pauses the proxy of a host whose supervise is down', async () => {

@@ -4,7 +4,7 @@ import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import { runPipeline } from '../../src/operations/switchover/pipeline.js';
 import { FakeLog } from '../fakes/log.js';
-import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
+import { errorsOf, leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -55,7 +55,7 @@ describe('pgcm does not repeat the defects of its predecessor, pgsql-cluster-man
     cluster.faults.set('unmigrate', fail('internal', 'the CIB is read-only'));
     const outcome = await run(cluster);
     assert.equal(outcome.status, 6);
-    assert.match(outcome.message, /unmigrate: .*CIB is read-only/);
+    assert.match(errorsOf(outcome), /unmigrate: .*CIB is read-only/);
     assert.ok(order(cluster).indexOf('resume') < order(cluster).indexOf('unmigrate'));
     assert.equal(
       cluster.locked,

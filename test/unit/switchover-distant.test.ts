@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { EMPTY_SPEC, withMember } from '../../src/domain/operations/spec.js';
 import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
 import type { SwitchoverOptions } from '../../src/operations/switchover/context.js';
-import { leftovers, nothing, run } from '../fakes/switchover-run.js';
+import { errorsOf, leftovers, nothing, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -63,7 +63,7 @@ describe('a switchover with a distant member of priority 0', () => {
     cluster.deaf.add('pg03');
     const outcome = await switchOver(cluster, 'pg03');
     assert.equal(outcome.status, 4, outcome.message);
-    assert.match(outcome.message, /that they had paused their clients: pg03;/);
+    assert.match(errorsOf(outcome), /that they had paused their clients: pg03;/);
     assert.ok(!cluster.deeds.some((deed) => deed.startsWith('pause')), cluster.deeds.join(', '));
     assert.deepEqual(leftovers(cluster), nothing);
   });

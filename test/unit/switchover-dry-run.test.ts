@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { UnloggedTables } from '../../src/domain/checks/checkup.js';
-import { finding } from '../../src/domain/checks/finding.js';
+import { isLoss } from '../../src/domain/checks/finding.js';
 import type { NodeApi } from '../../src/domain/cluster/node-api.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { SwitchoverContext } from '../../src/operations/switchover/context.js';
@@ -10,9 +10,11 @@ import { describeDryRun, dryRun } from '../../src/operations/switchover/dry-run.
 import { describeReport } from '../../src/operations/switchover/report.js';
 import { runSwitchover, switchoverSteps } from '../../src/operations/switchover/switchover.js';
 import { reportOf } from '../fakes/history.js';
-import { never, run } from '../fakes/switchover-run.js';
+import { assertHas, never, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { pacemakerFinding } from '../../src/managers/pacemaker/explain/wording.js';
+import { dataOf } from '../fakes/switchover-run.js';
 
 useVirtualTime();
 
@@ -39,10 +41,8 @@ describe('a dry run', () => {
     ];
     const plan = await dryRun(cluster.context(), switchoverSteps, never);
     assert.deepEqual([plan.status, plan.refusals, plan.steps.length, plan.expected], [0, [], 12, undefined]);
-    assert.match(
-      describeDryRun(plan),
-      /Other findings:\n {2}notice: .* how long .*the wait is limited to 5s \(pause-expiry\)\n/,
-    );
+    assertHas(plan.findings, { code: 'pause-not-estimated', expiry: 5_000 });
+    assert.ok(describeDryRun(plan).includes(`Other findings:\n  notice: ${plan.findings[0]?.text}\n`));
   });
 
   it('names accepted losses, and so does the switchover, which looks for them only once', async () => {
@@ -60,8 +60,12 @@ describe('a dry run', () => {
     const plan = await dryRun(context(), switchoverSteps, never);
     const report = await runSwitchover(context(), { signal: never, of: () => ({ name: '', status: 1 }) });
     assert.deepEqual([plan.status, report.status, searches], [0, 0, 2]);
-    for (const text of [describeDryRun(plan), describeReport(report)]) {
-      assert.match(text, /notice: pg01: .* unlogged tables: app\.public\.carts/);
+    for (const [{ findings }, text] of [
+      [plan, describeDryRun(plan)],
+      [report, describeReport(report)],
+    ] as const) {
+      assertHas(findings, { code: 'loses-unlogged-rows', names: ['app.public.carts'] });
+      assert.ok(text.includes(`notice: pg01: ${findings.find(isLoss)?.text}`), text);
     }
   });
 
@@ -79,19 +83,22 @@ describe('a dry run', () => {
         plan.status,
         report.status,
         report.steps.some(({ name }) => name === 'pause'),
-        describeDryRun(plan),
+        ...[...plan.refusals, ...plan.findings].map((one) => [one.weight, dataOf(one)]),
       ];
     };
     const refused = await outcomes((member) =>
-      Promise.resolve([finding('move-blocked', '', `not to ${member}`)]),
+      Promise.resolve([pacemakerFinding('pacemaker-refuses-move', [], { target: member })]),
     );
     assert.deepEqual(refused.slice(0, 3), [3, 3, false]);
-    assert.match(String(refused[3]), /forbids: not to pg02/);
+    assert.deepEqual(refused[3], ['forbids', { code: 'pacemaker-refuses-move', hosts: [], target: 'pg02' }]);
     const unasked = await outcomes(() =>
       Promise.reject(new PgcmError('invalid-answer', 'crm_simulate has failed')),
     );
     assert.deepEqual(unasked.slice(0, 3), [0, 0, true]);
-    assert.match(String(unasked[3]), /notice: pg01: .* to pg02: crm_simulate has failed/);
+    assert.deepEqual(unasked[3], [
+      'notice',
+      { code: 'move-not-forecast', hosts: ['pg01'], target: 'pg02', error: 'crm_simulate has failed' },
+    ]);
   });
 
   it('exits with status 3 if the failover would be refused', async () => {
@@ -99,6 +106,7 @@ describe('a dry run', () => {
     cluster.illness.set('pg03', { part: 'postgres', healthy: false, message: 'it is down' });
     const plan = await dryRun(cluster.context(), switchoverSteps, never);
     assert.equal(plan.status, 3);
-    assert.match(describeDryRun(plan), /would be refused:\n {2}forbids: pg03: postgres: it is down/);
+    assertHas(plan.refusals, { code: 'node-postgres-unhealthy', hosts: ['pg03'], error: 'it is down' });
+    assert.match(describeDryRun(plan), /would be refused:\n {2}forbids: pg03: /);
   });
 });

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import type { TopologyMember } from '../../src/domain/cluster/topology.js';
 import { checkupWith } from '../fakes/checkup.js';
-import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
+import { errorsOf, leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -44,17 +44,20 @@ describe('a switchover in a cluster that hands over', () => {
 
   it('pauses nobody if the target is still replaying, unless it is forced', async () => {
     cluster.targetState = 'replaying';
-    const { status, message, pause } = await run(cluster);
-    assert.deepEqual([status, pause, cluster.primary, leftovers(cluster)], [4, 0, 'pg01', nothing]);
-    assert.match(message, /pg02 is still replaying WAL.*no client was paused/);
+    const report = await run(cluster);
+    assert.deepEqual(
+      [report.status, report.pause, cluster.primary, leftovers(cluster)],
+      [4, 0, 'pg01', nothing],
+    );
+    assert.match(errorsOf(report), /pg02 is still replaying WAL/);
     assert.equal((await run(cluster, cluster.context({ force: true }))).status, 0);
   });
 
   it('accepts an asynchronous standby only if it is named, and does not force one that stays asynchronous', async () => {
     cluster.targetState = 'not-synchronous';
-    const { status, message } = await run(cluster, cluster.context({ to: 'pg03', force: true }));
-    assert.equal(status, 4);
-    assert.match(message, /pg03 is still not a synchronous standby/);
+    const report = await run(cluster, cluster.context({ to: 'pg03', force: true }));
+    assert.equal(report.status, 4);
+    assert.match(errorsOf(report), /pg03 is still not a synchronous standby/);
     cluster.targetState = 'ready';
     assert.equal((await run(cluster, cluster.context({ to: 'pg03' }))).status, 0);
     assert.equal(cluster.primary, 'pg03');
@@ -88,9 +91,9 @@ describe('a switchover in a cluster that hands over', () => {
 
   it('is no success while no standby may be promoted', async () => {
     change = (member) => (cluster.primary === 'pg01' ? member : { ...member, syncState: 'async' });
-    const { status, message } = await run(cluster, cluster.context({ rejoinTimeout: 200 }));
-    assert.equal(status, 6);
-    assert.match(message, /protect: .*no standby of pg02 has every commit/);
+    const report = await run(cluster, cluster.context({ rejoinTimeout: 200 }));
+    assert.equal(report.status, 6);
+    assert.match(errorsOf(report), /protect: .*no standby of pg02 has every commit/);
   });
 
   it('is no success while the next standby has stopped its replay', async () => {
@@ -99,18 +102,15 @@ describe('a switchover in a cluster that hands over', () => {
       ...handsOver(found),
       checkup: checkupWith({ replayPaused: cluster.primary !== 'pg01' }),
     }));
-    const { status, message } = await run(cluster, cluster.context({ rejoinTimeout: 200 }));
-    assert.equal(status, 6);
-    assert.match(message, /protect: .*pg01 does not replay WAL/);
+    const report = await run(cluster, cluster.context({ rejoinTimeout: 200 }));
+    assert.equal(report.status, 6);
+    assert.match(errorsOf(report), /protect: .*pg01 does not replay WAL/);
   });
 
   it('lets the clients continue as soon as the old primary has taken over again', async () => {
     cluster.onMove = () => void (cluster.timeline += 2);
-    const { status, message } = await run(cluster, cluster.context({ promoteTimeout: 3_600_000 }));
-    assert.deepEqual([status, leftovers(cluster)], [5, nothing]);
-    assert.match(
-      message,
-      /pg02 did not take over, and pg01 has become the primary again.*pg01 accepts writes now/,
-    );
+    const report = await run(cluster, cluster.context({ promoteTimeout: 3_600_000 }));
+    assert.deepEqual([report.status, leftovers(cluster)], [5, nothing]);
+    assert.match(errorsOf(report), /pg02 did not take over, and pg01 has become the primary again/);
   });
 });

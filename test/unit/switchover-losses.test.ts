@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { UnloggedTables } from '../../src/domain/checks/checkup.js';
-import { finding, notice } from '../../src/domain/checks/finding.js';
 import type { PostgresInspection } from '../../src/domain/checks/inspection.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { silentLog } from '../../src/domain/log.js';
@@ -13,10 +12,12 @@ import type { MovingOperation } from '../../src/operations/planning.js';
 import { resultOf } from '../../src/operations/switchover/attempt-of-operation.js';
 import type { SwitchoverContext } from '../../src/operations/switchover/context.js';
 import { SimulatedCluster } from '../fakes/operated-cluster.js';
-import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
+import { assertRefused, errorsOf, leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { operationOf } from '../support/operations.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { lossFinding } from '../../src/domain/problems/switchover/losses.js';
+import { describeFinding } from '../../src/domain/checks/finding.js';
 
 useVirtualTime({ limit: 120_000 });
 
@@ -36,15 +37,23 @@ function searching(
 }
 
 describe('a switchover that would lose data', () => {
-  const searches: Readonly<Record<string, readonly [() => Promise<UnloggedTables>, RegExp]>> = {
-    'a table': [() => Promise.resolve(CARTS), /app\.public\.carts.*SET LOGGED.*pgcm\.accept_loss/],
+  const searches: Readonly<
+    Record<string, readonly [() => Promise<UnloggedTables>, Record<string, unknown>]>
+  > = {
+    'a table': [() => Promise.resolve(CARTS), { code: 'loses-unlogged-rows', names: ['app.public.carts'] }],
     'a sequence': [
       () => Promise.resolve({ ...NONE, sequences: { names: ['tickets'], count: 1 } }),
-      /tickets/,
+      { code: 'resets-unlogged-sequences', names: ['tickets'] },
     ],
-    'a skipped database': [() => Promise.resolve({ ...NONE, skipped: ['shop'] }), /could not look.*shop/],
-    'a failed search': [() => Promise.reject(new PgcmError('refused', 'no memory')), /no memory/],
-    'a search that hangs': [() => new Promise(() => undefined), /could not look/],
+    'a skipped database': [
+      () => Promise.resolve({ ...NONE, skipped: ['shop'] }),
+      { code: 'databases-not-searched', names: ['shop'] },
+    ],
+    'a failed search': [
+      () => Promise.reject(new PgcmError('refused', 'no memory')),
+      { code: 'unlogged-not-searched', error: /no memory/ },
+    ],
+    'a search that hangs': [() => new Promise(() => undefined), { code: 'unlogged-not-searched' }],
   };
   for (const [name, [search, says]] of Object.entries(searches)) {
     it(`is refused for ${name}, also with --force, until the loss is accepted`, async () => {
@@ -55,8 +64,9 @@ describe('a switchover that would lose data', () => {
           [report.status, cluster.primary, order(cluster).includes('pause')],
           [3, 'pg01', false],
         );
-        assert.match(report.message, says);
-        assert.match(report.message, /add --accept-loss\)$/);
+        assertRefused(report, says);
+        assert.equal(resultOf(report).losses?.[0]?.circumstance?.code, 'loss-not-accepted');
+        assert.doesNotMatch(errorsOf(report), /--force/);
         assert.equal(resultOf(report).losses?.length, 1);
       }
       const cluster = new FakeCluster();
@@ -112,7 +122,7 @@ describe('a switchover that would lose data', () => {
 });
 
 describe('an operation whose move would lose data', () => {
-  const losses = [finding('unlogged-tables', 'a', 'carts')];
+  const losses = [lossFinding('loses-unlogged-rows', 'a', { names: ['carts'], count: 1 })];
 
   it('is refused at once, and changes nothing', () => {
     for (const request of [
@@ -124,20 +134,20 @@ describe('an operation whose move would lose data', () => {
       const cluster = Object.assign(new SimulatedCluster(), { losses });
       const { result, message } = cluster.run(request);
       assert.deepEqual([result, cluster.actions, cluster.spec.members], ['refused', [], []]);
-      assert.match(message, /carts/);
+      assert.ok(
+        losses.every(({ text }) => message.includes(text)),
+        message,
+      );
       assert.ok(cluster.turns < 10);
     }
   });
 
   it('shows the findings of its switchover, and in a dry run those of its trial', () => {
-    const result = {
-      ending: 'done',
-      failure: '',
-      findings: [notice('statistics', 'a', 'busy'), ...losses],
-    } as const;
+    const busy = lossFinding('loses-statistics', 'a', { names: ['busy'], count: 1 });
+    const result = { ending: 'done', failure: '', findings: [busy, ...losses] } as const;
     const of = (...flags: readonly string[]): MovingOperation =>
       operationOf('maintain', { flags: ['on', ...flags] }) as MovingOperation;
-    const notes = ['Note: a: carts', 'Note: a: busy'];
+    const notes = [...losses, busy].map((one) => `Note: ${describeFinding(one)}`);
     assert.deepEqual(
       withResult({ kind: 'switchover', operation: of(), hasMoved: false }, result).steps,
       notes,

@@ -7,7 +7,7 @@ import { warmTarget } from '../../src/operations/switchover/preparations.js';
 import { checkupWith } from '../fakes/checkup.js';
 import { Stage } from '../fakes/switchover-stage.js';
 import { FakeLog } from '../fakes/log.js';
-import { never, order, run } from '../fakes/switchover-run.js';
+import { assertHas, never, order, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -78,7 +78,7 @@ describe('the preparations for a switchover', () => {
   it('may fail, which is only a warning', async () => {
     const { status, findings } = await switchOver(new PgcmError('timed-out', 'too slow'));
     assert.equal(status, 0);
-    assert.match(findings.find(({ kind }) => kind === 'not-prepared')?.text ?? '', /cached pages.*too slow/);
+    assertHas(findings, { code: 'move-not-prepared', task: 'list-cache', error: /too slow/ });
     assert.equal(warnings().length, 4);
   });
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
 import { proxyOf } from '../fakes/proxies.js';
-import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
+import { assertRefused, errorsOf, leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -19,7 +19,7 @@ describe('a switchover in a cluster with proxies', () => {
       'the switchover must end at the first failure, and must not wait for pause-timeout',
     );
     assert.equal(outcome.status, 4, outcome.message);
-    assert.match(outcome.message, /app01 could not pause.*--pause-timeout.*--terminate-blockers/);
+    assert.match(errorsOf(outcome), /app01 could not pause.*--pause-timeout.*--terminate-blockers/);
     assert.equal(cluster.requests.written.at(-1)?.phase, 'abort');
     assert.deepEqual(leftovers(cluster), nothing);
   });
@@ -29,7 +29,7 @@ describe('a switchover in a cluster with proxies', () => {
     cluster.proxyAnswer = undefined;
     const outcome = await run(cluster, cluster.context({ pauseTimeout: 50 }));
     assert.equal(outcome.status, 4, outcome.message);
-    assert.match(outcome.message, /did not report within .* that they had paused their clients: app01/);
+    assert.match(errorsOf(outcome), /did not report within .* that they had paused their clients: app01/);
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
@@ -56,7 +56,8 @@ describe('a switchover in a cluster with proxies', () => {
     cluster.proxies.put(proxyOf('app02', { route: undefined, error: 'PgBouncer is away' }));
     const refused = await run(cluster);
     assert.equal(refused.status, 3);
-    assert.match(refused.message, /app02: PgBouncer is away.*--force/);
+    assertRefused(refused, { code: 'proxy-route-failed', hosts: ['app02'], error: 'PgBouncer is away' });
+    assert.match(errorsOf(refused), /use --force$/);
     const outcome = await run(cluster, cluster.context({ force: true }));
     assert.equal(outcome.status, 0, outcome.message);
   });
@@ -75,7 +76,7 @@ describe('a switchover in a cluster with proxies', () => {
     cluster.faults.set('pause pg01', () => new Promise((resolve) => setTimeout(resolve, 150)));
     const outcome = await run(cluster, cluster.context({ pauseExpiry: 200 }));
     assert.equal(outcome.status, 4, outcome.message);
-    assert.match(outcome.message, /pause-expiry is 200ms\).*too soon for a move/);
+    assert.match(errorsOf(outcome), /pause-expiry is 200ms\).*too soon for a move/);
     assert.ok(!order(cluster).includes('migrate'));
     assert.deepEqual(leftovers(cluster), nothing);
   });
@@ -88,7 +89,7 @@ describe('a switchover in a cluster with proxies', () => {
     });
     const outcome = await run(cluster);
     assert.equal(outcome.status, 4, outcome.message);
-    assert.match(outcome.message, /are no longer paused: app01/);
+    assert.match(errorsOf(outcome), /are no longer paused: app01/);
     assert.ok(!order(cluster).includes('migrate'));
   });
 
@@ -99,7 +100,8 @@ describe('a switchover in a cluster with proxies', () => {
       cluster.proxies.remove('app01');
     });
     const outcome = await run(cluster);
-    assert.match(outcome.message, /are no longer paused: app01.*the primary was not moved/);
+    assert.match(errorsOf(outcome), /are no longer paused: app01/);
+    assert.equal(outcome.code, 'switchover-undone-unclean');
     assert.ok(!order(cluster).includes('migrate'));
   });
 
@@ -114,7 +116,7 @@ describe('a switchover in a cluster with proxies', () => {
     };
     const outcome = await run(cluster, cluster.context({ resumeTimeout: 50 }));
     assert.equal(outcome.status, 6, outcome.message);
-    assert.match(outcome.message, /did not report within .* that they had resumed their clients: app02;/);
+    assert.match(errorsOf(outcome), /did not report within .* that they had resumed their clients: app02;/);
   });
 
   it('if a node has no proxy, asks its `pgcm supervise` twice to pause, in case a restart has ended the first pause', async () => {
@@ -153,7 +155,7 @@ describe('a switchover in a cluster with proxies', () => {
     });
     const outcome = await run(cluster);
     assert.equal(outcome.status, 4, outcome.message);
-    assert.match(outcome.message, /migrate: a transaction stayed open/);
+    assert.match(errorsOf(outcome), /migrate: a transaction stayed open/);
     assert.ok(!order(cluster).includes('migrate'));
     assert.deepEqual(leftovers(cluster), nothing);
   });

@@ -4,7 +4,7 @@ import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import type { OpenTransaction } from '../../src/domain/checks/inspection.js';
 import { describeReport } from '../../src/operations/switchover/report.js';
-import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
+import { assertRefused, errorsOf, leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 import { eventually, stays } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -85,7 +85,7 @@ describe('a switchover while transactions are open', () => {
     const report = await running;
     // Scripts rely on status 3 for a transaction that the check has already seen.
     assert.deepEqual([report.status, report.pause], [3, 0]);
-    assert.match(report.message, /pid 4711 .*--terminate-blockers/);
+    assertRefused(report, { code: 'blocker-too-old', pid: 4711 });
   });
 
   it('ends a transaction that reaches the age of --terminate-blockers during the wait', async () => {
@@ -125,13 +125,13 @@ describe('a switchover while transactions are open', () => {
     const cluster = clusterWith(transaction(6_000));
     const report = await run(cluster, cluster.context({ quietTimeout: 0, pauseTimeout: 1_000, force: true }));
     assert.deepEqual(attempts(cluster), [1_000], 'with --force, there is one attempt');
-    assert.match(report.message, /app01 could not pause.*on pg01, pid 4711 .*--terminate-blockers/);
+    assert.match(errorsOf(report), /app01 could not pause.*on pg01, pid 4711 .*--terminate-blockers/);
 
     const other = clusterWith(transaction(20, 'idle in transaction (aborted)'));
-    const { status, message } = await run(other);
-    assert.equal(status, 4);
+    const undone = await run(other);
+    assert.deepEqual([undone.status, undone.code], [4, 'switchover-undone']);
     assert.deepEqual(attempts(other), [300, 600, 1_000]);
-    assert.match(message, /last of 3 attempts.*on pg01, pid 4711 .*aborted.*the primary was not moved/);
+    assert.match(errorsOf(undone), /last of 3 attempts.*on pg01, pid 4711 .*aborted/);
     assert.deepEqual(leftovers(other), nothing);
   });
 
@@ -150,7 +150,7 @@ describe('a switchover while transactions are open', () => {
     cluster.faults.set('resume pg02', fail('refused', 'RESUME failed'));
     const report = await run(cluster);
     assert.equal(report.status, 6);
-    assert.match(report.message, /RESUME failed/);
+    assert.match(errorsOf(report), /RESUME failed/);
     assert.deepEqual(attempts(cluster), [300]);
   });
 

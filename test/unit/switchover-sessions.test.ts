@@ -9,7 +9,7 @@ import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
 import { checkupWith } from '../fakes/checkup.js';
 import { healthyFacts } from '../fakes/facts.js';
 import { proxyOf } from '../fakes/proxies.js';
-import { run } from '../fakes/switchover-run.js';
+import { assertHas, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 import { eventually, stays } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -105,7 +105,7 @@ describe('a switchover with clients on the session endpoint', () => {
       cluster.transactions = [transaction(age)];
       const { status, findings } = await run(cluster, cluster.context({ force, quietTimeout: 200 }));
       assert.equal(status, 0);
-      assert.match(findings.find(({ kind }) => kind === 'session-aborted')?.text ?? '', /pid 4711 .*pg_dump/);
+      assertHas(findings, { code: 'session-aborted', pid: 4711, work: 'dump' });
     });
   }
 

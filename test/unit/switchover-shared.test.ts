@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
-import { run } from '../fakes/switchover-run.js';
+import { errorsOf, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -88,9 +88,9 @@ describe('a switchover in which any supervise process can act for the whole clus
     cluster.faults.set('unmigrate', () =>
       Promise.reject(new PgcmError('conflict', 'Patroni has not decided')),
     );
-    const { status, message } = await failover(['ops1', 'ops2'], { promoteTimeout: 50 });
-    assert.equal(status, 5, message);
-    assert.match(message, /pg01 accepts writes, but .* may still move the primary.*pause-expiry/);
+    const report = await failover(['ops1', 'ops2'], { promoteTimeout: 50 });
+    assert.equal(report.status, 5, report.message);
+    assert.match(errorsOf(report), /pg01 accepts writes, but .* may still move the primary.*pause-expiry/);
     assert.deepEqual(resumed(), []);
   });
 });

@@ -7,7 +7,7 @@ import type { SwitchoverContext, SwitchoverOptions } from '../../src/operations/
 import { monotonic } from '../../src/util/time/clock.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { checkupWith, MEGABYTE, memberReport } from '../fakes/checkup.js';
-import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
+import { assertRefused, errorsOf, leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster, hang } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import type { Limit } from '../../src/domain/time.js';
@@ -68,9 +68,10 @@ describe('a switchover with slow disks or much data', () => {
     return run(cluster, { ...context, apis, ...more });
   }
 
-  async function isRefused(why: RegExp, status = 3): Promise<void> {
+  async function isRefused(why: RegExp | Record<string, unknown>, status = 3): Promise<void> {
     const report = await switchOver();
-    assert.match(report.message, why);
+    if (why instanceof RegExp) assert.match(errorsOf(report), why);
+    else assertRefused(report, why);
     assert.deepEqual(
       [report.status, order(cluster).includes('pause'), leftovers(cluster)],
       [status, false, nothing],
@@ -88,7 +89,14 @@ describe('a switchover with slow disks or much data', () => {
 
   it('is refused if the pause would expire, and works with the value that it advises', async () => {
     flushes = [0, 500];
-    await isRefused(/pg02: a synced write takes 500ms.*pause-expiry is 25s.*--pause-expiry 65s/);
+    await isRefused({
+      code: 'flushes-outlast-pause',
+      hosts: ['pg02'],
+      took: 500,
+      option: 'pause-expiry',
+      limit: 25_000,
+      seconds: 43,
+    });
     await succeeds({ pauseExpiry: 65_000, promoteTimeout: 65_000 });
     await succeeds({ force: true });
   });
@@ -116,21 +124,21 @@ describe('a switchover with slow disks or much data', () => {
 
   it('is refused if the checkpoints stay longer than the pause', async () => {
     checkpointsTake(30_000, 30_000);
-    await isRefused(/pg01: the last checkpoint took 30s/);
+    await isRefused({ code: 'checkpoint-outlasts-pause', hosts: ['pg01'], took: 30_000 });
   });
 
   it('is refused after a checkpoint-timeout that is set, unless it is forced', async () => {
     administratorSets('checkpoint-timeout');
     cluster.faults.set('checkpoint', hang);
-    await isRefused(/the checkpoint has not ended/);
+    await isRefused({ code: 'checkpoint-unfinished' });
     await succeeds({ force: true });
   });
 
   it('is refused if the primary finds its checkpoint stalled, or falls silent', async () => {
     cluster.faults.set('checkpoint', fail('timed-out', 'no progress for 2m0s'));
-    await isRefused(/no progress for 2m0s/);
+    await isRefused({ code: 'checkpoint-unfinished', error: /no progress for 2m0s/ });
     cluster.faults.set('checkpoint', hang).set('probe', hang);
-    await isRefused(/no progress for 4s/);
+    await isRefused({ code: 'checkpoint-unfinished', error: /no progress for 4s/ });
   });
 
   it('asks for the checkpoint again if a question has timed out', async () => {

@@ -21,8 +21,10 @@ import { checkupWith, MEGABYTE, memberReport } from '../fakes/checkup.js';
 import { limits, mandate, Stage } from '../fakes/switchover-stage.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { useVirtualTime } from '../support/virtual-time.js';
-import { finding, notice } from '../../src/domain/checks/finding.js';
 import { limitOfOption } from '../support/limits.js';
+import { targetFinding } from '../../src/domain/problems/switchover/targets.js';
+import { assertHas } from '../fakes/switchover-run.js';
+import { asNotice, describeFinding } from '../../src/domain/checks/finding.js';
 
 useVirtualTime({ limit: 120_000 });
 
@@ -62,16 +64,15 @@ describe('the step `check`', () => {
   });
 
   it('logs notices and what --force overrides, but no result of an old rehearsal', async () => {
-    const ofCaller = [
-      notice('lag', 'pg03', 'a little', ''),
-      { ...finding('lag', 'pg02', 'much'), weight: 'overridable' as const },
-    ];
+    const note = asNotice(targetFinding('target-offline', 'pg03'));
+    const lag = { ...targetFinding('target-lag-unknown', 'pg02'), weight: 'overridable' as const };
+    const ofCaller = [note, lag];
     stage.state = { ...stage.context({ force: true }), ofCaller };
     stage.report('app01', {
       rehearsal: { failures: [{ part: 'clients', member: 'pg02', about: '', why: 'no answer' }] },
     });
     await stage.run(check);
-    assert.deepEqual(stage.warnings, ['pg03: a little', 'overridden by --force: pg02: much']);
+    assert.deepEqual(stage.warnings, [describeFinding(note), `overridden by --force: pg02: ${lag.text}`]);
   });
 });
 
@@ -85,7 +86,7 @@ describe('the step `lock`', () => {
       if (isHeld) lockedByAnother();
       if (isDefault) leaveAtDefault('lock-timeout');
       await stage.afterCheck();
-      stage.state.findings = [...stage.state.findings, notice('lag', 'pg03', 'a little', '')];
+      stage.state.findings = [...stage.state.findings, asNotice(targetFinding('target-offline', 'pg03'))];
       stage.answers('lock', 10_000);
       assert.deepEqual(await stage.outcome(lock), ['timed-out', limit]);
     });
@@ -164,7 +165,8 @@ describe('the step `checkpoint`', () => {
   it('refuses a move whose shutdown checkpoint would take longer than promote-timeout', async () => {
     await stage.afterLock();
     stage.answers('checkpoint', limits.promoteTimeout + 1);
-    await assert.rejects(stage.run(checkpoint), { code: 'refused', message: /the last checkpoint took/ });
+    await assert.rejects(stage.run(checkpoint), { code: 'refused' });
+    assertHas(stage.state.findings, { code: 'checkpoint-outlasts-pause', option: 'promote-timeout' });
   });
 
   it('makes none with --no-checkpoint', async () => {
@@ -187,7 +189,8 @@ describe('the step `checkpoint`', () => {
     await stage.native().afterLock({ checkpointTimeout: 'skip' });
     stage.api('pg02').prepareMove = ({ task }) =>
       new Promise((resolve) => setTimeout(resolve, task === 'flush' ? 5_000 : 0, []));
-    await assert.rejects(stage.run(checkpoint), { code: 'refused', message: /pg02: a synced write takes/ });
+    await assert.rejects(stage.run(checkpoint), { code: 'refused' });
+    assertHas(stage.state.findings, { code: 'flushes-outlast-pause', hosts: ['pg02'] });
   });
 
   it('keeps to the default limit if it cannot see whether the checkpoint advances', async () => {
@@ -450,14 +453,14 @@ describe('the step `verify`', () => {
     assert.equal((await stage.outcome(verify))[0], 'ok');
   });
 
-  it('succeeds if proxies stay silent, and names the first ten', async () => {
+  it('succeeds if proxies stay silent, and names them', async () => {
     const ids = Array.from({ length: 11 }, (_, index) => `app${10 + index}`);
     stage.proxyFailures = () => [];
     for (const id of ids) stage.join(id);
     await stage.afterMove();
     for (const id of ids) stage.deaf.add(id);
     await stage.run(verify);
-    assert.match(stage.state.findings.at(-1)?.text ?? '', /have not said .*: app10, .*app19$/);
+    assertHas(stage.state.findings, { code: 'move-not-verified', proxies: /^app10,.*app19/ });
   });
 });
 

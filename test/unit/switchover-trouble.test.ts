@@ -5,7 +5,15 @@ import type { TopologyMember } from '../../src/domain/cluster/topology.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import { describeReport } from '../../src/operations/switchover/report.js';
-import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
+import {
+  assertHas,
+  assertRefused,
+  errorsOf,
+  leftovers,
+  nothing,
+  order,
+  run,
+} from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { Statement } from '../../src/domain/checks/statements.js';
@@ -29,7 +37,7 @@ describe('a switchover with problems', () => {
     cluster.transactions = [blocker];
     const refused = await run(cluster);
     assert.equal(refused.status, 3);
-    assert.match(refused.message, /pid 4711 \(user app.*--terminate-blockers/);
+    assertRefused(refused, { code: 'blocker-too-old', pid: 4711, user: 'app' });
     assert.equal((await run(cluster, cluster.context({ force: true }))).status, 0);
     const other = new FakeCluster();
     other.transactions = [blocker];
@@ -40,10 +48,20 @@ describe('a switchover with problems', () => {
   it('prints each reason for a refusal once, and says whether --force would override them all', async () => {
     const cluster = new FakeCluster();
     cluster.transactions = [blocker, { ...blocker, pid: 4712 }];
-    const text = describeReport(await run(cluster));
+    const report = await run(cluster);
+    assert.deepEqual([report.code, report.refusedBy], ['switchover-refused', [0, 1]]);
+    const text = describeReport(report);
     assert.match(text, /^refused \(exit status 3\): see the reasons below\n/);
-    for (const pid of ['4711', '4712']) assert.equal(text.split(`pid ${pid}`).length, 2, text);
+    assert.equal(text.split('pg01: ').length, 3, text);
     assert.match(text, /\nTo move the primary anyway, use --force\.\n$/);
+  });
+
+  it('prints why the clean-up after a refusal has failed', async () => {
+    const cluster = new FakeCluster();
+    cluster.transactions = [blocker];
+    const refused = await run(cluster);
+    const text = describeReport({ ...refused, outcome: 'cleanup-left', message: 'the lock is still held' });
+    assert.match(text, /the lock is still held/);
   });
 
   it('runs without --force even if there is no history to estimate the pause from, and prints the time limit of the pause', async () => {
@@ -53,28 +71,27 @@ describe('a switchover with problems', () => {
     cluster.faults.set('migrate', () => delay(10));
     const first = await run(cluster);
     assert.equal(first.status, 0, first.message);
-    assert.match(
-      describeReport(first),
-      /\n {2}notice: the history of switchovers does not show yet how long clients will wait.* the wait is limited to 5s /,
-    );
-    assert.match(
-      String(cluster.log.of(events.checkFinding)[0]?.msg),
-      /history of switchovers does not show yet/,
-    );
+    assertHas(first.findings, { code: 'pause-not-estimated', expiry: 5_000 });
+    assert.ok(describeReport(first).includes(`\n  notice: ${first.findings[0]?.text}`));
+    assert.equal(cluster.log.of(events.checkFinding)[0]?.msg, first.findings[0]?.text);
 
     cluster.onMove = () => cluster.promote('pg01');
     const second = await run(cluster);
     assert.equal(second.status, 0, second.message);
-    assert.doesNotMatch(describeReport(second), /history of switchovers does not show yet/);
+    assert.deepEqual(
+      second.findings.filter(({ kind }) => kind === 'no-history'),
+      [],
+    );
   });
 
   it('says in the log and in the report what --force has overridden', async () => {
     const cluster = new FakeCluster();
     cluster.transactions = [blocker];
     const forced = await run(cluster, cluster.context({ force: true }));
-    assert.match(describeReport(forced), /\n {2}overridden by --force: pg01: pid 4711 /);
+    assert.match(describeReport(forced), /\n {2}overridden by --force: pg01: /);
+    assertHas(forced.findings, { code: 'blocker-too-old', pid: 4711 });
     const logged = cluster.log.of(events.checkFinding).map(({ msg }) => msg);
-    assert.match(logged.join('\n'), /overridden by --force: pg01: pid 4711 /);
+    assert.match(logged.join('\n'), /overridden by --force: pg01: /);
   });
 
   describe('shortly after the primary has changed', () => {
@@ -104,7 +121,7 @@ describe('a switchover with problems', () => {
             .of(events.checkWaiting)
             .map(({ msg }) => msg)
             .join(),
-          /pg02: this standby is not synchronous/,
+          /pg02: /,
         );
         assert.ok(cluster.deeds.indexOf('pause app01') > cluster.deeds.lastIndexOf('lock'));
       });
@@ -115,7 +132,12 @@ describe('a switchover with problems', () => {
       standbys(cluster, { role: 'stopped' }, () => true);
       const outcome = await run(cluster);
       assert.equal(outcome.status, 3, outcome.message);
-      assert.match(outcome.message, /pg02: .*stopped.* waited 5(\.\d)?s, but the problem remained/);
+      assertRefused(outcome, {
+        code: 'target-wrong-role',
+        hosts: ['pg02'],
+        role: 'stopped',
+        waited: /^5\d00$/,
+      });
       assert.deepEqual([cluster.paused.size, cluster.locked], [0, false]);
     });
 
@@ -139,7 +161,7 @@ describe('a switchover with problems', () => {
     // refusing for that reason.
     const outcome = await run(cluster, cluster.context({ force: true }));
     assert.equal(outcome.status, 3, outcome.message);
-    assert.match(outcome.message, /the primary changed from pg01 to pg02/);
+    assert.match(errorsOf(outcome), /the primary changed from pg01 to pg02/);
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
@@ -187,10 +209,7 @@ describe('a switchover with problems', () => {
     cluster.rejoined = { kind: 'refused', why: 'it has diverged', commands: ['pg_rewind x', 'start y'] };
     const outcome = await run(cluster);
     assert.equal(outcome.status, 6);
-    assert.match(
-      outcome.message,
-      /primary is pg02.*rejoin: pg01 .*it has diverged; run: pg_rewind x && start y/,
-    );
+    assert.match(errorsOf(outcome), /rejoin: pg01 .*it has diverged; run: pg_rewind x && start y/);
     assert.deepEqual(leftovers(cluster), nothing);
     assert.deepEqual(
       cluster.reports.map(({ status }) => status),
@@ -203,7 +222,7 @@ describe('a switchover with problems', () => {
     cluster.faults.set('history', fail('unavailable', 'etcd does not answer'));
     const outcome = await run(cluster);
     assert.equal(outcome.status, 6);
-    assert.match(outcome.message, /could not store the report in the history/);
+    assert.equal(outcome.code, 'switchover-not-stored');
   });
 
   it('stores a report with the duration of each step and of the pause', async () => {

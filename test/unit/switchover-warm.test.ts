@@ -7,6 +7,7 @@ import { pause } from '../../src/operations/switchover/steps/pause.js';
 import { monotonic } from '../../src/util/time/clock.js';
 import { Stage } from '../fakes/switchover-stage.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { assertHas } from '../fakes/switchover-run.js';
 
 useVirtualTime({ limit: 120_000 });
 
@@ -66,15 +67,14 @@ describe('a switchover whose pooled connections have touched many buffers', () =
 
 describe('the notice about a shutdown that was cut short', () => {
   for (const [cut, hasUnlogged, says] of [
-    [{ during: 'exits', written: 0 }, true, /processes to exit.*huge pages/],
-    [{ during: 'checkpoint', written: GB }, true, /1024 MB.*unlogged tables.*TRUNCATE/],
-    [{ during: 'checkpoint', written: GB }, false, /1024 MB.*fewer writes/],
-    [{ during: 'checkpoint', written: 2 ** 20 }, true, /only 1 MB.*its disk/],
-    [undefined, true, /handover-timeout, so.*PostgreSQL log/],
+    [{ during: 'exits', written: 0 }, true, { code: 'shutdown-cut-in-exits' }],
+    [{ during: 'checkpoint', written: GB }, true, { code: 'shutdown-cut-by-unlogged', megabytes: 1_024 }],
+    [{ during: 'checkpoint', written: GB }, false, { code: 'shutdown-cut-by-writes', megabytes: 1_024 }],
+    [{ during: 'checkpoint', written: 2 ** 20 }, true, { code: 'shutdown-cut-by-slow-disk', megabytes: 1 }],
+    [undefined, true, { code: 'shutdown-cut' }],
   ] as const) {
     it(`names the cause of ${JSON.stringify(cut)} ${hasUnlogged ? 'with' : 'without'} unlogged tables`, () => {
-      const { text, wayOut } = cutShutdownNotice('pg01', cut, hasUnlogged);
-      assert.match(`${text} ${wayOut}`, says);
+      assertHas([cutShutdownNotice('pg01', cut, hasUnlogged)], says);
     });
   }
 });

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { NodeInspection } from '../../src/domain/checks/inspection.js';
-import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
+import { assertRefused, errorsOf, leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster, hang } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -61,7 +61,8 @@ describe('a switchover', () => {
     const asynchronous = new FakeCluster();
     const refused = await run(asynchronous, asynchronous.context({ to: 'pg03' }));
     assert.equal(refused.status, 3);
-    assert.match(refused.message, /pg03: this standby is not synchronous \(async\).*safely now: pg02/);
+    assertRefused(refused, { code: 'target-not-synchronous', hosts: ['pg03'], state: 'async' });
+    assert.deepEqual(refused.findings[0]?.circumstance?.values, { safe: ['pg02'] });
     assert.deepEqual(order(asynchronous), ['health']);
   });
 
@@ -70,16 +71,21 @@ describe('a switchover', () => {
     cluster.faults.set('health pg03', fail('unavailable', 'connection refused'));
     const outcome = await run(cluster);
     assert.equal(outcome.status, 3);
-    assert.match(outcome.message, /pg03: .*connection refused.*pg03:8080/);
+    assertRefused(outcome, { hosts: ['pg03'], error: /connection refused/, endpoint: 'pg03:8080' });
     assert.deepEqual(order(cluster), ['health']);
   });
 
   it('suggests the most likely cause when it finds PostgreSQL down on a node', async () => {
     const cluster = new FakeCluster();
-    cluster.illness.set('pg01', { part: 'postgres', healthy: false, message: 'connect ENOENT' });
+    cluster.illness.set('pg01', {
+      part: 'postgres',
+      healthy: false,
+      message: 'connect ENOENT',
+      isStopped: true,
+    });
     const outcome = await run(cluster);
     assert.equal(outcome.status, 3);
-    assert.match(outcome.message, /pg01: postgres: connect ENOENT \(.*start it through the cluster manager/);
+    assertRefused(outcome, { code: 'node-postgres-unhealthy', hosts: ['pg01'], server: 'stopped' });
     assert.deepEqual(order(cluster), ['health']);
   });
 
@@ -95,7 +101,8 @@ describe('a switchover', () => {
   it('lets all clients continue on the old primary if one PgBouncer cannot be paused', async () => {
     const cluster = new FakeCluster();
     cluster.faults.set('pause pg02', fail('timed-out', 'a transaction stayed open'));
-    const outcome = await run(cluster);
+    // So short a pause-timeout leaves time for one attempt.
+    const outcome = await run(cluster, cluster.context({ pauseTimeout: 300 }));
     assert.equal(outcome.status, 4);
     assert.deepEqual(cluster.deeds.filter((d) => d.startsWith('resume')).toSorted(), [
       'resume app01 10.77.0.11',
@@ -162,8 +169,8 @@ describe('a switchover', () => {
     cluster.faults.set('lock', hang);
     const outcome = await run(cluster, cluster.context({ lockTimeout: 50 }));
     assert.equal(outcome.status, 4);
-    assert.doesNotMatch(outcome.message, /somebody/);
-    assert.match(outcome.message, /pgcm did not get the failover lock within 50ms/);
+    assert.doesNotMatch(errorsOf(outcome), /somebody/);
+    assert.match(errorsOf(outcome), /pgcm did not get the failover lock within 50ms/);
   });
 
   it('keeps clients paused if the move has failed and no node accepts writes', async () => {
@@ -171,7 +178,7 @@ describe('a switchover', () => {
     cluster.onMove = () => (cluster.primary = 'nobody');
     const outcome = await run(cluster, cluster.context({ promoteTimeout: 50 }));
     assert.equal(outcome.status, 5);
-    assert.match(outcome.message, /no node accepts writes/);
+    assert.match(errorsOf(outcome), /no node accepts writes/);
     assert.equal(cluster.paused.size, 4);
     assert.equal(cluster.locked, false);
     assert.equal(cluster.constraint, false);
@@ -196,7 +203,7 @@ describe('a switchover', () => {
     cluster.routes.remove();
     const outcome = await run(cluster);
     assert.equal(outcome.status, 3);
-    assert.match(outcome.message, /no address of the primary.*supervise/);
+    assertRefused(outcome, { code: 'route-missing' });
     assert.ok(!order(cluster).includes('pause'));
     assert.deepEqual(leftovers(cluster), nothing);
   });
@@ -206,7 +213,7 @@ describe('a switchover', () => {
     cluster.faults.set('unlock', fail('unavailable', 'etcd does not answer'));
     const outcome = await run(cluster);
     assert.equal(outcome.status, 6);
-    assert.match(outcome.message, /expires in about 10 s/);
+    assert.match(errorsOf(outcome), /expires in about 10 s/);
   });
 
   it('stops before the move if the lock is lost', async () => {
@@ -217,7 +224,7 @@ describe('a switchover', () => {
     });
     const outcome = await run(cluster);
     assert.equal(outcome.status, 4);
-    assert.match(outcome.message, /lease ended/);
+    assert.match(errorsOf(outcome), /lease ended/);
     assert.ok(!order(cluster).includes('migrate'));
     assert.deepEqual(leftovers(cluster), nothing);
   });

@@ -170,7 +170,10 @@ function addWaited(
   const rounded = Math.round(waited / 100) * 100;
   context.findings = context.findings.map((finding) =>
     rowOf(finding.kind).wait !== undefined && refusals.includes(finding)
-      ? withTextOf(addition('waited-in-vain', finding.hosts, { found: finding, waited: rounded }), finding)
+      ? withTextOf(addition('waited-in-vain', finding.hosts, { found: finding, waited: rounded }), {
+          ...finding,
+          values: { ...finding.values, waited: rounded },
+        })
       : finding,
   );
   return blockingFindings(context.findings, context.options);

@@ -76,7 +76,10 @@ export class QuietMoments {
       planOf(context).primary,
       await this.#sessions(signal),
     );
-    requireNone(blockingFindings(blockers, options));
+    const refusals = blockingFindings(blockers, options);
+    if (refusals.length > 0)
+      context.findings = [...context.findings.filter(({ kind }) => kind !== 'blocker'), ...blockers];
+    requireNone(refusals);
     return transactions[0];
   }
 

@@ -7,9 +7,8 @@ import { after, describe, it } from 'node:test';
 import { describeTransaction } from '../../src/checks/findings/transactions.js';
 import { writeArchive } from '../../src/cli/report/archive.js';
 import { collect } from '../../src/cli/report/parts.js';
-import { redactor, withoutComments } from '../../src/cli/report/redact.js';
+import { redactor, withoutComments, withoutStatements } from '../../src/cli/report/redact.js';
 import { Statement } from '../../src/domain/checks/statements.js';
-import { withoutStatements } from '../../src/util/text/postgres-texts.js';
 
 const never = new AbortController().signal;
 const redact = redactor(['the-known-one', 'app', '']);

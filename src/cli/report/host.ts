@@ -14,8 +14,7 @@ import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 import { buildId, version } from '../../util/version.js';
 import { bouncerLog, collectorLog, settingsFile, tail } from './named-files.js';
 import type { Part } from './parts.js';
-import { withoutComments } from './redact.js';
-import { withoutStatements } from '../../util/text/postgres-texts.js';
+import { withoutComments, withoutStatements } from './redact.js';
 
 const LIMIT: Milliseconds = 30_000;
 const LOG_LINES = 5_000;

@@ -78,7 +78,7 @@ describe('a switchover from pg01 to pg02 while a member is down', () => {
     }));
     const report = await failover();
     assert.equal(report.status, 0, report.message);
-    assert.equal(report.findings.find(({ kind }) => kind === 'host-down')?.wayOut, 'start this host');
+    assert.equal(report.findings.find(({ kind }) => kind === 'host-down')?.values['isNative'], false);
   });
 
   it('waits neither for a dead host nor for its proxy, which is still registered', async () => {

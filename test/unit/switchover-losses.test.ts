@@ -12,7 +12,15 @@ import type { MovingOperation } from '../../src/operations/planning.js';
 import { resultOf } from '../../src/operations/switchover/attempt-of-operation.js';
 import type { SwitchoverContext } from '../../src/operations/switchover/context.js';
 import { SimulatedCluster } from '../fakes/operated-cluster.js';
-import { assertRefused, errorsOf, leftovers, nothing, order, run } from '../fakes/switchover-run.js';
+import {
+  assertHas,
+  assertRefused,
+  errorsOf,
+  leftovers,
+  nothing,
+  order,
+  run,
+} from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { operationOf } from '../support/operations.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -72,7 +80,7 @@ describe('a switchover that would lose data', () => {
       const cluster = new FakeCluster();
       const report = await run(cluster, searching(cluster, search, { acceptsLoss: true }));
       assert.deepEqual([report.status, cluster.primary], [0, 'pg02']);
-      assert.ok(resultOf(report).findings?.some(({ text }) => /unlogged/.test(text)));
+      assertHas(resultOf(report).findings ?? [], says);
     });
   }
 

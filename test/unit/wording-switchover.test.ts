@@ -63,7 +63,7 @@ const rows: readonly (readonly [Problem, RegExp])[] = [
   [proxy('proxy-route-failed', 'a', { host: 'app01', error }), /\| see the log of pgcm proxy on app01/],
   [proxy('query-wait-below-pause', 'a', { name: '6432', limit: 4_000, expiry: 5_000 }), /\(4s\).*\(5s\)/],
   [step('flushes-outlast-pause', 'pg02', { took: 500, seconds: 43, option: 'pause-expiry', limit: 25_000 }), /takes 500ms.*pause-expiry is 25s.*--pause-expiry 65s$/],
-  [step('move-not-verified', [], { proxies: [...'abcdefghijk'] }), /: a, .*, j \|/],
+  [step('move-not-verified', [], { proxies: 'a b c d e f g h i j k'.split(' ') }), /: a, .*, j \|/],
   [step('shutdown-cut', 'pg01'), /handover-timeout, so.*PostgreSQL log/],
   [step('shutdown-cut-in-exits', 'pg01'), /processes to exit.*huge pages/],
   [step('shutdown-cut-by-unlogged', 'pg01', { megabytes: 99 }), /99 MB.*unlogged tables.*TRUNCATE/],

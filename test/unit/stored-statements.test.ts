@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { uncoded } from '../../src/domain/problems/problem.js';
 import { describeTransaction } from '../../src/checks/findings/transactions.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
-import { Statement, withoutStatements } from '../../src/domain/checks/statements.js';
+import { Statement } from '../../src/domain/checks/statements.js';
 import { switchoverReport } from '../../src/adapters/etcd/stores/switchover/history-store.js';
 import {
   clusterSpec,
@@ -13,6 +13,7 @@ import {
 import { reportOf } from '../fakes/history.js';
 import { operationOf } from '../support/operations.js';
 import { healthPage } from '../../src/adapters/telemetry/pages.js';
+import { withoutStatements } from '../../src/util/text/postgres-texts.js';
 
 const at = '2030-01-01T00:00:00Z';
 

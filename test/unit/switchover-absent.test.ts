@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
-import { awayNotice } from '../../src/domain/checks/away.js';
 import type { Coordination } from '../../src/domain/cluster/coordination.js';
 import type { HostAnswer } from '../../src/domain/cluster/host-probe.js';
 import type { WalSender } from '../../src/domain/checks/inspection.js';
@@ -11,6 +10,8 @@ import { proxyOf } from '../fakes/proxies.js';
 import { leftovers, nothing, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster, hang } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { awayObstacle } from '../fakes/node.js';
+import { nodeFinding } from '../../src/domain/problems/switchover/nodes.js';
 
 useVirtualTime();
 
@@ -70,14 +71,14 @@ describe('a switchover from pg01 to pg02 while a member is down', () => {
     senderOfThird();
     assert.equal((await failover()).status, 3);
     const withoutSender = cluster.inspections.get('pg01') ?? assert.fail();
-    const obstacles = [awayNotice('pg03', 'offline', 'start it')];
+    const obstacles = [awayObstacle('pg03')];
     cluster.inspections.set('pg01', (one) => ({
       ...withoutSender(one),
       manager: one.manager && { ...one.manager, obstacles },
     }));
     const report = await failover();
     assert.equal(report.status, 0, report.message);
-    assert.equal(report.findings.find(({ kind }) => kind === 'host-down')?.wayOut, 'start this host');
+    assert.equal(report.findings.find(({ kind }) => kind === 'host-down')?.values['isNative'], false);
   });
 
   it('waits neither for a dead host nor for its proxy, which is still registered', async () => {
@@ -111,7 +112,8 @@ describe('a switchover from pg01 to pg02 while a member is down', () => {
     });
     const { status, message } = await failover();
     assert.equal(status, 0, message);
-    assert.match(JSON.stringify(cluster.log.of('check.waiting')), /registered under another name/);
+    const { text } = nodeFinding('host-just-lost', 'pg03', { endpoint: 'pg03:8080' });
+    assert.ok(cluster.log.of('check.waiting').some(({ msg }) => msg?.includes(text)));
   });
 
   it('pauses the proxy of a host whose supervise is down', async () => {

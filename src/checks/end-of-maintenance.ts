@@ -1,4 +1,3 @@
-import { isAboutMember } from '../domain/checks/away.js';
 import type { FindingKind } from '../domain/checks/finding-kinds.js';
 import type { Finding } from '../domain/checks/finding.js';
 import { memberIn } from '../domain/operations/spec.js';
@@ -17,7 +16,7 @@ export function withEndOfMaintenance(found: Finding, facts: Facts): Finding {
   if (facts.nodes.some(({ inspection }) => valueOf(inspection)?.postgres?.inRecovery === false)) return found;
   const others = (topologyOf(facts)?.members ?? []).filter(({ name }) => !primariesOf(facts).includes(name));
   const ends = obstaclesOf(facts)
-    .filter((one) => one.kind === 'maintenance' && !others.some(({ name }) => isAboutMember(one, name)))
+    .filter((one) => one.kind === 'maintenance' && !others.some(({ name }) => one.hosts.includes(name)))
     .map(({ wayOut }) => wayOut);
   const all = [...ends, ...endsForSuccessors(facts)];
   return all.length === 0

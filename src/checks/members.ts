@@ -1,5 +1,4 @@
 import type { TopologyMember } from '../domain/cluster/topology.js';
-import { awayText } from '../domain/checks/away.js';
 import type { WalSender } from '../domain/checks/inspection.js';
 import type { PublishedMember } from '../domain/cluster/published-topology.js';
 import { blockedReplayFindings } from './blocked-replay.js';
@@ -132,7 +131,7 @@ export function memberFindings(facts: Facts): readonly Finding[] {
   const findings = members.flatMap((member) => {
     if (member.online !== false && blocked.includes(member.name)) return [];
     const away = awayOf(facts, member.name);
-    if (away !== undefined) return [finding('member-down', member.name, awayText(away), away.wayOut)];
+    if (away !== undefined) return [finding('member-down', member.name, away.text, away.wayOut)];
     const text = whatIsWrong(member, native, reportOf(facts, member.name)?.state);
     // Without another primary, this member may have the only copy of some commits.
     const isSpare = members.some((one) => one.online === true && answersAsPrimary(one));

@@ -1,6 +1,6 @@
 import { oneLine } from '../domain/one-line.js';
-import { withoutStatements } from '../domain/checks/statements.js';
 import type { PageView } from './view.js';
+import { withoutStatements } from '../util/text/postgres-texts.js';
 
 const LONGEST_TEXT = 2_000;
 

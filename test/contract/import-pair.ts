@@ -186,7 +186,7 @@ export class ImportPair {
           ...this.login,
         }),
       forgetAccess: () => Promise.resolve(),
-      proxies: () => Promise.resolve([{ importError: '', knowsSourceNames: true } as ProxyState]),
+      proxies: () => Promise.resolve([{ importError: '' } as ProxyState]),
     };
     const pauser: Pauser = {
       start: () => undefined,

@@ -17,7 +17,7 @@ import { isWaitingLogin, processesAt } from '../../src/adapters/postgres/process
 import { KeptConnection } from '../../src/adapters/postgres/client/kept-connection.js';
 import { losesLargePackets } from '../../src/adapters/postgres/client/large-packets.js';
 import { WalDisk } from '../../src/adapters/postgres/client/wal-disk.js';
-import { withoutStatements } from '../../src/domain/checks/statements.js';
+import { withoutStatements } from '../../src/util/text/postgres-texts.js';
 
 becomeServerUser();
 const never = new AbortController().signal;

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { withConnection } from '../../src/adapters/postgres/client/connection.js';
-import { withoutStatements } from '../../src/domain/checks/statements.js';
 import { describeError } from '../../src/domain/errors.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
+import { withoutStatements } from '../../src/util/text/postgres-texts.js';
 
 describe("PostgreSQL's errors", () => {
   let postgres: PostgresServer;

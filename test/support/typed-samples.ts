@@ -81,7 +81,8 @@ export class TypedSamples {
     // A branded type is a primitive and a marker.
     const parts = type.isIntersectionType() ? type.getTypes() : [type];
     const has = (flag: TypeFlags): boolean => parts.some((one) => one.flags & flag);
-    if (has(TypeFlags.String)) return this.#hint(field, 'string', draw) ?? `w${draw.int(1, 9_999)}`;
+    if (has(TypeFlags.String) || has(TypeFlags.Unknown))
+      return this.#hint(field, 'string', draw) ?? `w${draw.int(1, 9_999)}`;
     if (has(TypeFlags.Number)) return this.#hint(field, 'number', draw) ?? draw.int(1, 99);
     if (has(TypeFlags.BigInt)) return BigInt(draw.int(1, 999)) << 50n;
     if (!has(TypeFlags.Object))

@@ -45,8 +45,10 @@ after(() => types.close());
 /** The fields that a codec leaves out on purpose. The receiver must not use them. */
 const notSent = [
   // The caller knows whom it has asked.
-  /^(inspect\.manager\.obstacles|forecastMove)\.\d\.(subject|isRunning)$/,
-  /^(switchoverReport\.findings|operationRecord\.losses)\.\d\.isRunning$/,
+  /^(inspect\.manager\.obstacles|forecastMove)\.\d\.(subject|isRunning|circumstance\..*)$/,
+  // The client finds this in the message.
+  /^healthCheck\.parts\.\d\.isStopped$/,
+  /^(switchoverReport\.findings|operationRecord\.losses)\.\d\.(isRunning|publicText|circumstance\..*)$/,
   // Only the publisher on the same host reads these.
   /^inspect\.manager\.topology\.(data|replacedWithin|silenceTimeout)$/,
   /^inspect\.manager\.topology\.members\.\d\.(lag|replayLag|draining|closed|suspectsHang)$/,

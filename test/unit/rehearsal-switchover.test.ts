@@ -14,6 +14,7 @@ import { FakeCluster } from '../fakes/switchover.js';
 import { assertFound } from '../support/found.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { describeWeighed, type Finding } from '../../src/domain/checks/finding.js';
+import { foreign } from '../../src/domain/problems/problem.js';
 
 useVirtualTime({ limit: 60_000 });
 
@@ -23,7 +24,6 @@ const noLogin = (member: string): Failure => ({ part: 'database', member, about:
 let cluster: FakeCluster;
 beforeEach(() => {
   cluster = new FakeCluster();
-  cluster.proxiesRepeat = true;
   cluster.proxyFailures = () => [];
   cluster.join('app01');
 });
@@ -33,7 +33,7 @@ const run = (options: Parameters<FakeCluster['context']>[0] = {}) =>
 
 /** What the proxy has found in its last regular round. */
 function stored(failures: readonly Failure[], id = 'app01'): void {
-  cluster.proxies.put(proxyOf(id, { repeatsPauses: true, rehearsal: { failures } }));
+  cluster.proxies.put(proxyOf(id, { rehearsal: { failures } }));
 }
 
 async function refusals(): Promise<readonly Finding[]> {
@@ -132,17 +132,6 @@ describe('the rehearsal before a switchover', () => {
       [['clients-shut-out', 'overridable']],
     );
   });
-
-  it('is not asked of any proxy while one of the first release runs, which would then never pause', async () => {
-    cluster.proxiesRepeat = false;
-    cluster.proxyFailures = undefined;
-    cluster.join('app02');
-    assert.equal((await run()).status, 0);
-    assert.deepEqual(
-      cluster.requests.written.map(({ phase }) => phase),
-      ['pause', 'release'],
-    );
-  });
 });
 
 describe('the rehearsal after the move', () => {
@@ -209,15 +198,15 @@ describe('the rehearsal after the move', () => {
 
 describe('what can end single clients', () => {
   const findings = async (more: Partial<ProxyRehearsal>, isOutage = false) => {
-    cluster.proxies.put(proxyOf('app01', { repeatsPauses: true, rehearsal: { failures: [], ...more } }));
+    cluster.proxies.put(proxyOf('app01', { rehearsal: { failures: [], ...more } }));
     const context = cluster.context();
     await examine(context, never, 0);
     const facts = context.facts ?? assert.fail();
-    const texts = (all: readonly Finding[]): string =>
-      all.map((one) => describeWeighed(one, false)).join('\n');
+    const data = (all: readonly Finding[]): unknown[] =>
+      all.map(({ weight, code, values }) => [weight, code, values]);
     return {
-      status: texts(statusFindings(facts, () => true)),
-      pause: texts(pauseFindings(facts, 25_000, isOutage)),
+      status: data(statusFindings(facts, () => true)),
+      pause: data(pauseFindings(facts, 25_000, isOutage)),
     };
   };
   const limit = (setting: string, seconds: number, entry = '') => ({
@@ -228,31 +217,30 @@ describe('what can end single clients', () => {
 
   it('a closed login is a notice', async () => {
     const closedLogins = [{ about: 'lease to the database shop', why: 'the role has NOLOGIN' }];
-    for (const text of Object.values(await findings({ closedLogins })))
-      assert.match(text, /^notice: proxy app01: .*lease to the database shop \(the role has NOLOGIN\).*$/);
+    const logins = closedLogins.map(({ about, why }) => ({ about, why: foreign(why) }));
+    for (const found of Object.values(await findings({ closedLogins })))
+      assert.deepEqual(found, [['notice', 'closed-logins-in-pools', { logins }]]);
   });
 
   it("PgBouncer's defaults are no finding", async () => {
     const waitLimits = [limit('client_login_timeout', 60), limit('query_wait_timeout', 120)];
-    assert.deepEqual(await findings({ waitLimits, holdTimeout: 45_000 }), { status: '', pause: '' });
+    assert.deepEqual(await findings({ waitLimits, holdTimeout: 45_000 }), { status: [], pause: [] });
   });
 
   it('a switchover names the limits below pause-expiry, and the status those below hold-timeout', async () => {
     const waitLimits = [limit('query_timeout', 5), limit('client_login_timeout', 28)];
     const { status, pause } = await findings({ waitLimits, holdTimeout: 30_000 });
-    assert.match(pause, /^notice: proxy app01: .* query_timeout \(5s\), and .*pause-expiry \(25s\).*$/);
-    assert.match(
-      status,
-      /^notice: .* query_timeout \(5s\), client_login_timeout \(28s\).*hold-timeout \(30s\).*$/,
-    );
+    assert.deepEqual(pause, [
+      ['notice', 'wait-limit-below-pause', { limits: waitLimits.slice(0, 1), expiry: 25_000 }],
+    ]);
+    assert.deepEqual(status, [['notice', 'wait-limit-below-hold', { limits: waitLimits, hold: 30_000 }]]);
   });
 
   it('an upgrade names only the limits that it cannot lift', async () => {
     const waitLimits = [limit('query_timeout', 5), limit('query_wait_timeout', 9, 'the user app')];
-    assert.match(
-      (await findings({ waitLimits }, true)).pause,
-      /towards query_wait_timeout of the user app \(9s\), and/,
-    );
+    assert.deepEqual((await findings({ waitLimits }, true)).pause, [
+      ['notice', 'wait-limit-below-pause', { limits: waitLimits.slice(1), expiry: 25_000 }],
+    ]);
   });
 });
 

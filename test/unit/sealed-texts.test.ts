@@ -6,7 +6,6 @@ import { sealTextsWith } from '../../src/adapters/etcd/stores/stored-texts.js';
 import { workerErrors } from '../../src/adapters/postgres/process/log-reasons.js';
 import { OpeningConfigurator } from '../../src/adapters/postgres/settings/sealed-values.js';
 import { marked, textOfServer } from '../../src/domain/checks/server-text.js';
-import { withoutStatements } from '../../src/domain/checks/statements.js';
 import { describeError, hasCode, PgcmError } from '../../src/domain/errors.js';
 import {
   configurationOf,
@@ -15,6 +14,7 @@ import {
   withMember,
   type Configurator,
 } from '../../src/domain/operations/spec.js';
+import { withoutStatements } from '../../src/util/text/postgres-texts.js';
 
 const [key, otherKey] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
 const never = new AbortController().signal;

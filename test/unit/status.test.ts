@@ -23,13 +23,13 @@ import { FakeProxyRegistry, proxyOf } from '../fakes/proxies.js';
 import { FakeRoutes } from '../fakes/routes.js';
 import { readDocument } from '../support/document.js';
 import type { HostReport } from '../../src/domain/operations/upkeep.js';
-import { awayNotice } from '../../src/domain/checks/away.js';
 import { finding, type Finding } from '../../src/domain/checks/finding.js';
 import type { Topology } from '../../src/domain/cluster/topology.js';
 import { EMPTY_SPEC, withMember } from '../../src/domain/operations/spec.js';
 import type { EntitlementReading } from '../../src/domain/replication/entitlement.js';
 import { isWell } from '../../src/domain/checks/verdict.js';
 import { journalEntry } from '../../src/adapters/etcd/stores/operations/operation-records.js';
+import { awayObstacle } from '../fakes/node.js';
 
 const never = new AbortController().signal;
 const names = ['pg01', 'pg02', 'pg03'] as const;
@@ -155,7 +155,7 @@ describe('the status during routine work', () => {
     const members = healthyTopology().members.map((one) =>
       one.name === 'pg03' ? { ...one, role: 'stopped' as const } : one,
     );
-    managerSays([awayNotice('pg03', 'in standby mode', 'run: come-back')], { members });
+    managerSays([awayObstacle('pg03')], { members });
     change('pg03', undefined);
     assert.match(
       await text(),

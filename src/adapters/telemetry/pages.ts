@@ -1,11 +1,11 @@
 import type { Registry } from 'prom-client';
 import { quote } from '../../domain/address.js';
 import type { HealthAnswer } from '../../domain/checks/health.js';
-import { withoutStatements } from '../../domain/checks/statements.js';
 import type { Metric } from '../../domain/metrics.js';
 import { parseSize } from '../../util/text/sizes.js';
 import type { Vitals } from '../../util/tasks/vitals.js';
 import { plain, type Page, type Reply } from './http-server.js';
+import { withoutStatements } from '../../util/text/postgres-texts.js';
 
 /** Answers a health check with 200 or 503, and one line with the reason. */
 export function healthPage(check: () => HealthAnswer): Page {

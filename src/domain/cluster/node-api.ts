@@ -16,6 +16,8 @@ export interface PartHealth {
   readonly healthy: boolean;
   /** What is wrong. Empty if healthy. */
   readonly message: string;
+  /** Set if nothing listens on its socket. The gRPC client finds that in `message`. */
+  readonly isStopped?: boolean;
 }
 
 export interface NodeHealth {

@@ -68,14 +68,13 @@ export function beginPause(
 }
 
 export async function proxyObstacles(
-  { store, source, signal }: ImportTask,
-  databases: readonly string[],
+  { store, signal }: ImportTask,
+  _databases: readonly string[],
 ): Promise<readonly string[]> {
-  const renames = databases.some((name) => source.nameOf(name) !== name);
   const proxies = await store.proxies(signal);
   if (proxies.length === 0) return ['no pgcm proxy runs. Start one'];
-  return proxies.flatMap(({ host, importError, knowsSourceNames }) => {
-    const isOld = importError === undefined || (renames && knowsSourceNames !== true);
+  return proxies.flatMap(({ host, importError }) => {
+    const isOld = importError === undefined;
     const why = isOld ? 'it is too old. Upgrade it' : importError;
     return why === '' ? [] : `pgcm proxy on ${host} cannot follow an import: ${why}`;
   });

@@ -1,7 +1,7 @@
 import { HIDDEN_TEXT, marked, replaceMarked } from '../../../domain/checks/server-text.js';
-import { withoutStatements } from '../../../domain/checks/statements.js';
 import { isSealed } from '../../../domain/operations/spec-secrets.js';
 import { openText, sealText } from '../../../util/crypto/sealed-text.js';
+import { withoutStatements } from '../../../util/text/postgres-texts.js';
 
 /**
  * What becomes of a sentence in etcd, which application hosts can read. Statements are dropped. A marked text of

@@ -1,6 +1,6 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { textOfLog } from '../../../domain/checks/server-text.js';
+import { textOfLog } from '../../../util/text/postgres-texts.js';
 import type { ExecResult } from '../../../util/exec.js';
 
 /** pg_upgrade refers to its own files for the details, and pgcm deletes these. */

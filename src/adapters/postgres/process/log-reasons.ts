@@ -1,4 +1,4 @@
-import { textOfLog } from '../../../domain/checks/server-text.js';
+import { textOfLog } from '../../../util/text/postgres-texts.js';
 
 /**
  * Finds in PostgreSQL's log why the server has ended. The result goes to etcd, so it never comes from a line that quotes

@@ -265,7 +265,7 @@ export class SharedState {
     const { move } = this;
     if (move?.to !== this.#options.member) return undefined;
     // If the old primary is back as a standby, this member may stream from it. That stream would not end.
-    const isOver = move.handover !== undefined && this.report(move.from)?.state === 'standby';
+    const isOver = this.report(move.from)?.state === 'standby';
     return isOver ? { ...move, handover: 0 } : move;
   }
 

@@ -32,7 +32,7 @@ export function failedStart(world: WorldOf<'restart'>, member: string): Next | u
   const { spec, operation } = world;
   const restored = withWorking(spec, operation.settings);
   const changes = describeChanges(spec, restored);
-  const why = `${member} does not start: ${problem}`;
+  const why = `${member} does not start: ${problem.text}`;
   if (changes.length === 0)
     return end('stopped', `${why}. pgcm restarts no other member, and keeps trying this one`);
   const text = `${why}. pgcm has restored the last working settings (${changes.join('; ')}), and starts it with them`;

@@ -18,7 +18,7 @@ import { firstRecord, followed, listed, running, standbyReport } from './etcd-sa
 import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, forever } from './etcd-support.js';
 
-const move = { id: 'S1', from: 'pg01', timeline: 1, to: 'pg02' };
+const move = { id: 'S1', from: 'pg01', timeline: 1, to: 'pg02', handover: 700 };
 
 describe('what the members share in etcd', () => {
   let servers: EtcdServers;

@@ -183,7 +183,11 @@ describe('records that another release has stored in etcd', () => {
       () => coordination().unlist('pg01', forever),
     ],
     [`${keys.coordination}moves/S1`]: [
-      () => coordination().requestMove({ id: 'S1', from: 'pg01', timeline: 1, to: 'pg02' }, forever),
+      () =>
+        coordination().requestMove(
+          { id: 'S1', from: 'pg01', timeline: 1, to: 'pg02', handover: 700 },
+          forever,
+        ),
       () => coordination().withdrawMoves(undefined, forever),
     ],
     [`${keys.coordination}maintenance`]: [true, false].map(

@@ -195,15 +195,19 @@ describe('new connections to the local PostgreSQL', () => {
     const inData = (name: string): string => join(member.options.dataDirectory, name);
     const [map, base, away] = [inData('global/pg_filenode.map'), inData('base'), inData('away')];
     const sound = readFileSync(map);
-    for (const [spoil, repair] of [
-      [() => writeFileSync(map, Buffer.alloc(sound.length, 0x55)), () => writeFileSync(map, sound)],
-      [() => writeFileSync(map, ''), () => writeFileSync(map, sound)],
-      [() => chmodSync(map, 0), () => chmodSync(map, 0o600)],
-      [() => renameSync(base, away), () => renameSync(away, base)],
+    for (const [cause, spoil, repair] of [
+      [
+        'damaged',
+        () => writeFileSync(map, Buffer.alloc(sound.length, 0x55)),
+        () => writeFileSync(map, sound),
+      ],
+      ['damaged', () => writeFileSync(map, ''), () => writeFileSync(map, sound)],
+      ['faulty', () => chmodSync(map, 0), () => chmodSync(map, 0o600)],
+      ['faulty', () => renameSync(base, away), () => renameSync(away, base)],
     ] as const) {
       spoil();
       const failure = await probes.login(LONG, never).finally(repair);
-      assert.equal(causeOf(failure), 'faulty', failure?.detail);
+      assert.equal(causeOf(failure), cause, failure?.detail);
     }
   });
 

@@ -146,7 +146,7 @@ export class NativeCluster {
     const { primary: from, timeline } = (await this.record()) ?? assert.fail('there is no record');
     const etcd = connect(this.etcd);
     const options = { pollInterval: 60_000, getTimeout: 5_000 };
-    const move = { id: randomUUID(), from, timeline, to: to.name };
+    const move = { id: randomUUID(), from, timeline, to: to.name, handover: 5_000 };
     const holder = { id: move.id, host: 'test', pid: process.pid, since: new Date().toISOString() };
     const held = await new EtcdFailoverLock(etcd, '/master', new FakeLog()).acquire(holder, forever);
     try {

@@ -170,7 +170,7 @@ describe('a native cluster in which nobody can log in to a member', () => {
     execFileSync('prlimit', [`--pid=${postmaster}`, '--nproc=1:']);
 
   const staysBecause = (member: NativeMember, why: RegExp): Promise<void> =>
-    eventually(async () => why.test((await cluster.report(member))?.unserved ?? ''), { limit });
+    eventually(async () => why.test((await cluster.report(member))?.unserved?.text ?? ''), { limit });
 
   it('a primary with a damaged file is replaced, but only by a standby that admits logins', async () => {
     const [old, next] = await roles();

@@ -287,7 +287,7 @@ describe('operations on a native cluster', () => {
     assert.deepEqual(marks.map(existsSync), [false, true]);
     rmSync(join(third.data, 'pg_notify'), { recursive: true });
     process.kill(third.postmaster, 'SIGQUIT');
-    await soon(async () => /pg_notify/.test((await cluster.report(third))?.problem ?? ''));
+    await soon(async () => /pg_notify/.test((await cluster.report(third))?.problem?.text ?? ''));
     await pgcm(0, 'rebuild', third.name);
     assert.ok(await third.streams());
   });

@@ -47,7 +47,7 @@ describe('a primary that runs, but cannot serve', () => {
     for (const member of cluster.others(primary)) {
       const getsIn = async (): Promise<boolean> => {
         const { admission } = (await cluster.report(member)) ?? {};
-        return admission?.timeline === timeline && admission.refusal === '';
+        return admission?.timeline === timeline && admission.refusal === undefined;
       };
       await eventually(getsIn, { limit: 20_000, what: `${member.name} gets in` });
     }
@@ -63,7 +63,7 @@ describe('a primary that runs, but cannot serve', () => {
   const entitled = async (): Promise<readonly string[]> =>
     [...((await cluster.record())?.entitled.keys() ?? [])].filter((name) => name !== primary.name);
   const reports = (pattern: RegExp): Promise<void> =>
-    eventually(async () => pattern.test((await cluster.report(primary))?.unserved ?? ''), {
+    eventually(async () => pattern.test((await cluster.report(primary))?.unserved?.text ?? ''), {
       limit: 30_000,
       what: `the primary reports ${String(pattern)}`,
     });

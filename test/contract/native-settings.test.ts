@@ -142,7 +142,7 @@ describe('ordinary settings and mistakes on a native cluster', () => {
     const correct = readFileSync(file);
     await edit(standby, 'work_mem = 8 MB');
     await entitles(third, standby);
-    assert.match((await cluster.report(standby))?.unfit ?? '', /line \d+ of .*postgresql\.conf/);
+    assert.match((await cluster.report(standby))?.unfit?.text ?? '', /line \d+ of .*postgresql\.conf/);
     writeFileSync(file, correct);
     await third.ask('SELECT pg_wal_replay_pause()');
     await entitles(standby, third);
@@ -161,7 +161,7 @@ describe('ordinary settings and mistakes on a native cluster', () => {
     rmSync(folder, { recursive: true });
     standby.start();
     await until(cluster, 'the report has the error', async () =>
-      /FATAL: +directory .*fast.* does not exist/.test((await cluster.report(standby))?.problem ?? ''),
+      /FATAL: +directory .*fast.* does not exist/.test((await cluster.report(standby))?.problem?.text ?? ''),
     );
   });
 
@@ -170,7 +170,9 @@ describe('ordinary settings and mistakes on a native cluster', () => {
     await edit(standby, "shared_buffers = 'plenty'");
     process.kill(standby.postmaster, 'SIGINT');
     await until(cluster, 'the report has the error', async () =>
-      /invalid value for parameter .*shared_buffers/.test((await cluster.report(standby))?.problem ?? ''),
+      /invalid value for parameter .*shared_buffers/.test(
+        (await cluster.report(standby))?.problem?.text ?? '',
+      ),
     );
   });
 });

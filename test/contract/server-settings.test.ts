@@ -119,7 +119,7 @@ describe('settings that an administrator may leave, change or mistype', () => {
     const unfit = async () => (await standby.server.fitness(never)).unfit;
     await standby.member.ask('ALTER SYSTEM SET default_transaction_read_only = on');
     await standby.member.ask('SELECT pg_reload_conf()');
-    await eventually(async () => /default_transaction_read_only is on/.test((await unfit()) ?? ''));
+    await eventually(async () => (await unfit())?.code === 'unfit-read-only');
     await standby.member.ask('ALTER SYSTEM RESET default_transaction_read_only');
     await standby.member.ask('SELECT pg_reload_conf()');
     await eventually(async () => (await unfit()) === undefined);
@@ -134,7 +134,7 @@ describe('settings that an administrator may leave, change or mistype', () => {
     await primary.member.ask('INSERT INTO t VALUES (1)');
     await eventually(async () => (await standby.server.fitness(never)).needsRestart === true);
     assert.match(
-      (await standby.server.fitness(never)).unfit ?? '',
+      (await standby.server.fitness(never)).unfit?.text ?? '',
       /max_prepared_transactions is 0 here and 5/,
     );
     await standby.server.stop('fast', never);
@@ -179,7 +179,7 @@ describe('settings that an administrator may leave, change or mistype', () => {
     await keep();
     assert.equal(readFileSync(file, 'latin1'), before);
     assert.match(
-      (await standby.server.fitness(never)).unfit ?? '',
+      (await standby.server.fitness(never)).unfit?.text ?? '',
       /line \d+ of .*postgresql\.conf has an error/,
     );
     await standby.server.follow({ ...primary.member.upstream, port: 1 }, never);

@@ -1,6 +1,7 @@
 import { hasLossyLink, isOpen, isShutOut, type Witness } from '../../src/domain/checks/serving.js';
 import { decide, decisions, type Decision, type View } from '../../src/member/decide/decide.js';
 import { explore, type Exploration, type Step } from './explorer.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
 
 /**
  * The model of a primary that other hosts cannot reach (docs/developers/model.md). It checks when the role moves. The cluster
@@ -55,12 +56,14 @@ function initial(): readonly Serving[] {
   }); // oxfmt-ignore
 }
 
+const BLOCKED = uncoded('blocked');
+
 function cannotServe(state: Serving, has: Has): boolean {
   const { primary, entitled, answered } = state;
   if (entitled === undefined) return false;
   const witnesses = answered.map((name): Witness => ({
     name,
-    refusal: gets(state, name, primary) ? '' : 'blocked',
+    refusal: gets(state, name, primary) ? undefined : BLOCKED,
     losesLargePackets: state.lossy === name || state.lossy === primary,
     reaches: gets(state, name, entitled) ? [entitled] : [],
   }));

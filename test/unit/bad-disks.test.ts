@@ -226,7 +226,7 @@ describe('members with bad disks', () => {
     world.primary = 'pg02';
     for (const { look } of world.members.values()) look();
     assert.equal(await within(400_000, isLost), false);
-    assert.match(reportOf('pg02').unserved ?? '', /the load is the likely cause/);
+    assert.equal(reportOf('pg02').unserved?.values['obstacle'], 'slow-by-load');
   });
 
   it('a much slower standby loses its priority, until it has long kept up', async () => {
@@ -248,7 +248,8 @@ describe('members with bad disks', () => {
   it('a standby whose disk hangs is unfit, and only a slow primary is patient with it', async () => {
     world.disks = only('pg02', '/wal', Infinity);
     await setTimeout(11_000);
-    assert.match(reportOf('pg02').unfit ?? '', /wal.* hangs/);
+    const { code, values } = reportOf('pg02').unfit ?? assert.fail();
+    assert.deepEqual([code, values['path'], values['fault']], ['member-disk-bad', '/wal', 'hangs']);
     assert.ok(primary().disk.patience() < 100);
     world.disks = () => 2_000;
     assert.equal(await within(2_250, () => primary().disk.patience() > 4_000), true);

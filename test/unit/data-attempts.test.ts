@@ -8,6 +8,7 @@ import { CopyAttempts } from '../../src/member/act/copy-attempts.js';
 import { waitForCopy } from '../../src/setup/programs/postgres.js';
 import { pg01 } from '../fakes/member-disk.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
 
 useVirtualTime({ limit: 8_000_000 });
 
@@ -61,7 +62,7 @@ it('a translated shutdown of the primary does not count as a failure', () => {
 
 it('a cause that returns stops the copy, until the member has streamed an hour later', async () => {
   const attempts = new CopyAttempts();
-  const stops = (why: string): boolean => attempts.noteCopy(new FailedCopy(why), '') !== undefined;
+  const stops = (why: string): boolean => attempts.noteCopy(new FailedCopy(why), 'pg02', true) !== undefined;
   attempts.see(3, 'a', false);
   assert.deepEqual(['0A is gone', 'denied', '1B is gone'].map(stops), [false, false, true]);
   attempts.see(undefined, undefined, true);
@@ -73,7 +74,7 @@ it('a cause that returns stops the copy, until the member has streamed an hour l
 });
 
 it('a join waits through other problems, and ends when the copy has stopped', async () => {
-  const problems = [{}, { problem: 'it has died' }, { stoppedCopy: 'base/5/9' }];
+  const problems = [{}, { problem: uncoded('it has died') }, { stoppedCopy: uncoded('base/5/9') }];
   const read = (): Promise<Coordination> =>
     Promise.resolve({ reports: [{ name: 'pg02', ...problems.shift() }] } as unknown as Coordination);
   await assert.rejects(

@@ -7,6 +7,7 @@ import { moveLeader } from '../../src/adapters/etcd/client/leader.js';
 import type { EtcdConnection } from '../../src/adapters/etcd/client/member.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { PgcmError } from '../../src/domain/errors.js';
 
 useVirtualTime();
 
@@ -47,18 +48,18 @@ describe('moving the leader of etcd', () => {
 
   it('tries the next member after a refusal, but reports a missing right', async () => {
     assert.deepEqual(await transfers({ 3: '1', 4: '1' }, 'etcdserver: bad leader transferee'), ['3', '4']);
-    await assert.rejects(transfers({ 3: '1', 4: '1' }, DENIED), /permission denied/);
+    await assert.rejects(transfers({ 3: '1', 4: '1' }, DENIED), { code: 'forbidden' });
   });
 
   it('supervise warns once about the missing right, and not about other failures', async () => {
     const [log, stop] = [new FakeLog(), new AbortController()];
-    const failures = ['no answer', DENIED, DENIED];
+    const failures = [new Error('no answer'), ...[1, 2].map(() => new PgcmError('forbidden', DENIED))];
     const leader = new EtcdLeader({
       ...{ member: 'pg01', primary: () => ({ name: 'pg01', address: undefined }), needed: () => [] },
       ...{ chooseEtcdMember: () => Promise.resolve(), log },
       moveLeader: () => {
         if (failures.length === 1) stop.abort();
-        return Promise.reject(new Error(failures.shift()));
+        return Promise.reject(failures.shift());
       },
     });
     while (!stop.signal.aborted) await leader.look(stop.signal);

@@ -3,14 +3,8 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { isClosed, outcomeOf } from '../../src/adapters/postgres/process/admission.js';
 import { parseAddress } from '../../src/domain/address.js';
-import {
-  accessCauses,
-  causeOfError,
-  cureOf,
-  withState,
-  describeAccess,
-  type AccessCause,
-} from '../../src/domain/checks/server-access.js';
+import { causeOfError, causeOfFault } from '../../src/adapters/postgres/process/error-causes.js';
+import type { AccessCause } from '../../src/domain/checks/server-access.js';
 import type { LoginOutcome } from '../../src/domain/checks/serving.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import { LoginCheck } from '../../src/member/observe/login-check.js';
@@ -18,27 +12,29 @@ import { LoginComparison } from '../../src/member/decide/login-comparison.js';
 import { ServingCheck, type ServingCheckOptions } from '../../src/member/observe/serving-check.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
+import { failedLogins } from '../../src/domain/problems/members/reports.js';
 
 useVirtualTime({ limit: 400_000 });
 
 const HANG = 10_000;
 
-it('only known signs of damage point to a rebuild', () => {
-  for (const [state, message, command] of [
-    ['XX001', 'ungültige Seite in Block 0 von Relation base/5/1259', 'rebuild'],
-    ['XX002', 'Index »pg_class_oid_index« enthält unerwartete Nullseite', 'rebuild'],
-    ['XX000', 'Relation-Mapping-Datei »global/pg_filenode.map« enthält ungültige Daten', 'rebuild'],
-    ['58P01', 'konnte Datei »base/5/1259« nicht öffnen', 'rebuild'],
-    ['58P01', 'konnte Shared-Memory-Segment »/PostgreSQL.123« nicht öffnen', 'restart'],
-    ['53100', 'could not resize shared memory segment "/PostgreSQL.123"', undefined],
-    ['58P01', 'could not open file "pg_tblspc/16400/PG_15/5/1259"', undefined],
-    ['58P01', 'could not access file "/opt/base/plugin"', undefined],
-    ['42501', 'could not open file "global/1262": Permission denied', undefined],
-    ['XX000', 'a bug', undefined],
-    ['22023', 'invalid value for parameter "TimeZone"', undefined],
+it('only known signs count as damage, or as lost shared memory', () => {
+  for (const [state, message, cause] of [
+    ['XX001', 'ungültige Seite in Block 0 von Relation base/5/1259', 'damaged'],
+    ['XX002', 'Index »pg_class_oid_index« enthält unerwartete Nullseite', 'damaged'],
+    ['XX000', 'Relation-Mapping-Datei »global/pg_filenode.map« enthält ungültige Daten', 'damaged'],
+    ['58P01', 'konnte Datei »base/5/1259« nicht öffnen', 'damaged'],
+    ['58P01', 'konnte Shared-Memory-Segment »/PostgreSQL.123« nicht öffnen', 'lost-memory'],
+    ['XX000', 'could not open critical system index 2662', 'damaged'],
+    ['53100', 'could not resize shared memory segment "/PostgreSQL.123"', 'faulty'],
+    ['58P01', 'could not open file "pg_tblspc/16400/PG_15/5/1259"', 'faulty'],
+    ['58P01', 'could not access file "/opt/base/plugin"', 'faulty'],
+    ['42501', 'could not open file "global/1262": Permission denied', 'faulty'],
+    ['XX000', 'a bug', 'faulty'],
+    ['22023', 'invalid value for parameter "TimeZone"', 'faulty'],
   ] as const)
-    assert.equal(/pgcm (\w+)/.exec(cureOf(withState(message, state), 'a') ?? '')?.[1], command, message);
-  for (const { wayOut } of Object.values(accessCauses)) assert.doesNotMatch(wayOut, /rebuild/);
+    assert.equal(causeOfFault(state, message), cause, message);
 });
 
 it('the cause of an error does not depend on its language', () => {
@@ -85,7 +81,7 @@ describe('a primary at which logins fail', () => {
       position: 0n,
       asks: 0,
       answers: 0,
-      admission: { timeline: 3, recheck: 0, refusal: '', reaches: [] },
+      admission: { timeline: 3, recheck: 0, refusal: undefined, reaches: [] },
     },
   };
   let world: {
@@ -164,15 +160,15 @@ describe('a primary at which logins fail', () => {
     return serving.cannotServe;
   };
 
-  for (const cause of ['faulty', 'exhausted'] as const)
+  for (const cause of ['faulty', 'lost-memory', 'damaged', 'exhausted'] as const)
     it(`offers its role after hang-timeout (${cause}), and carries on if nobody takes it`, async () => {
       world.cause = cause;
       assert.equal(await givesUpWithin(HANG), false);
       assert.equal(await givesUpWithin(7_000), true);
-      assert.equal(serving.unserved, describeAccess({ cause }));
+      assert.deepEqual(serving.unserved, failedLogins({ cause }));
       await setTimeout(21_000);
       assert.equal(serving.cannotServe, false);
-      assert.match(serving.unserved, /because no standby has taken over$/);
+      assert.deepEqual(serving.unserved, failedLogins({ cause }, 'not-taken'));
     });
 
   for (const cause of ['lock', 'lock-table', 'full', 'overload', 'refused', 'closed', 'silent'] as const)
@@ -182,17 +178,17 @@ describe('a primary at which logins fail', () => {
     });
 
   for (const [what, change, why] of [
-    ['the successor fails too', { pg02: 'fails' }, /admits that login either$/],
-    ['the successor is out of reach', { pg02: 'unknown' }, /admits that login either$/],
-    ['the successor is unfit', { standby: { ...standby, unfit: 'no' } }, /could take over$/],
-    ['maintenance mode is on', { maintenance: true }, /maintenance mode is on$/],
-    ["only pgcm's role has the error", { pg01: 'works' }, /^$/],
-    ['a rule prevents the comparison', { pg01: 'unknown' }, /^$/],
+    ['the successor fails too', { pg02: 'fails' }, 'successor-fails'],
+    ['the successor is out of reach', { pg02: 'unknown' }, 'successor-fails'],
+    ['the successor is unfit', { standby: { ...standby, unfit: uncoded('no') } }, 'no-successor'],
+    ['maintenance mode is on', { maintenance: true }, 'maintenance'],
+    ["only pgcm's role has the error", { pg01: 'works' }, undefined],
+    ['a rule prevents the comparison', { pg01: 'unknown' }, undefined],
   ] as const)
     it(`keeps its role if ${what}`, async () => {
       world = { ...world, cause: 'faulty', ...change };
       assert.equal(await givesUpWithin(3 * HANG), false);
-      assert.match(serving.unserved ?? '', why);
+      assert.deepEqual(serving.unserved, why && failedLogins({ cause: 'faulty' }, why));
     });
 
   it('keeps its role if a login works now and then', async () => {
@@ -208,19 +204,19 @@ describe('a primary at which logins fail', () => {
     world = {
       ...world,
       primary: 'pg02',
-      standby: { ...standby, unserved: describeAccess({ cause: 'exhausted', detail: 'no fork' }) },
+      standby: { ...standby, unserved: failedLogins({ cause: 'exhausted', detail: 'no fork' }) },
     };
     comparison.seeReports();
     world = { ...world, primary: 'pg01', standby, cause: 'exhausted' };
     assert.equal(await givesUpWithin(300_000), false);
-    assert.match(serving.unserved ?? '', /the load is the likely cause$/);
+    assert.equal(serving.unserved?.values['obstacle'], 'exhausted-by-load');
     assert.equal(await givesUpWithin(2 * HANG), true);
   });
 
   it('keeps its last standby entitled, even before the regular login has met the fault', async () => {
     world.cause = 'faulty';
     assert.equal(serving.keepsLastStandby(), true);
-    world.standby = { ...standby, admission: { timeline: 3, recheck: 1, refusal: '', reaches: [] } };
+    world.standby = { ...standby, admission: { timeline: 3, recheck: 1, refusal: undefined, reaches: [] } };
     assert.equal(await givesUpWithin(2 * HANG), true);
     assert.equal(serving.keepsLastStandby(), true);
   });

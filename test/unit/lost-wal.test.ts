@@ -10,13 +10,14 @@ import {
   type ReplaceEvidence,
 } from '../../src/domain/permits/member-data.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
-import { timelineInDoubt, unprovenAfter, describeKept } from '../../src/domain/replication/lost-wal.js';
+import { timelineInDoubt, unprovenAfter, keptProblem } from '../../src/domain/replication/lost-wal.js';
 import type { Coordination } from '../../src/domain/cluster/coordination.js';
 import { postgresWorks } from '../../src/operations/upkeep/turns.js';
 import { commits, walParts } from '../fakes/own-wal.js';
 import { keptCommitsFile } from '../../src/operations/recovery/own-wal.js';
 import { forkOf } from '../../src/domain/replication/ancestry.js';
 import type { Upstream } from '../../src/domain/server.js';
+import { quotedIn } from '../support/quoted.js';
 
 const record: Entitlement = {
   ...{ system: '7', counter: 5, primary: 'pg01', timeline: 9, claim: undefined, highest: 9 },
@@ -137,7 +138,8 @@ it('a damaged note of kept commits keeps the data, until an administrator gives 
   writeFileSync(join(stateDirectory, 'kept-commits.json'), '');
   const file = keptCommitsFile({ stateDirectory, member: 'pg02' });
   const kept = (await file.read()) ?? assert.fail();
-  assert.match(describeKept(kept) ?? '', /^pg02 may have commits .*kept-commits.json/);
+  assert.deepEqual(keptProblem(kept)?.hosts, ['pg02']);
+  assert.match(quotedIn(keptProblem(kept)) ?? '', /kept-commits.json/);
   await file.write({ ...kept, isGivenUp: true });
   assert.equal((await file.read())?.isGivenUp, true);
 });

@@ -17,6 +17,8 @@ import { walParts } from '../fakes/own-wal.js';
 import { FakePrimary } from '../fakes/replication.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { quotedIn } from '../support/quoted.js';
+import { copyProgressOf, IDLE_STANDBY, isIdle } from '../../src/domain/cluster/doing.js';
 
 useVirtualTime();
 
@@ -110,7 +112,7 @@ describe('the loop that runs PostgreSQL', () => {
       onReport: (found, doing, problem) => {
         shown.push(found);
         reports.push(doing);
-        failedStarts.push(problem);
+        failedStarts.push(quotedIn(problem));
       },
       onIteration: () => (turns += 1),
     });
@@ -223,7 +225,23 @@ describe('the loop that runs PostgreSQL', () => {
     failures.set('rewind from pg01', new PgcmError('refused', 'the WAL is gone'));
     await becomes({ stream: 'differs' });
     assert.deepEqual(did, ['leave the record', 'stop fast', 'rewind from pg01', 'copy pg01']);
-    assert.ok(reports.includes('copying the data of pg01: 50 % of 100 MB'));
+    assert.deepEqual(shown.flatMap((one) => copyProgressOf(one) ?? []).at(0), {
+      percent: 50,
+      size: '100 MB',
+    });
+  });
+
+  it('a member reports that it is idle exactly when 0.6.0 takes it for idle', async () => {
+    failures.set('follow pg01', new PgcmError('unavailable', 'no answer'));
+    view = { ...standby, stream: 'elsewhere' };
+    loop.wake();
+    await eventually(() => reports.includes('no answer'));
+    view = standby;
+    await eventually(() => isIdle(shown.at(-1)));
+    assert.deepEqual(
+      shown.map(isIdle),
+      reports.map((doing) => doing === IDLE_STANDBY),
+    );
   });
 
   it('the loop keeps notifying the watchdog, even during a long pg_rewind', async () => {
@@ -259,7 +277,7 @@ describe('the loop that runs PostgreSQL', () => {
   });
 
   it('a standby postpones its repair while a switchover promotes another member, but not forever', async () => {
-    const move = { id: 'switchover', from: 'pg01', timeline: 3, to: 'pg03' };
+    const move = { id: 'switchover', from: 'pg01', timeline: 3, to: 'pg03', handover: 700 };
     requests(move);
     view = { ...standby, stream: 'differs' };
     loop.wake();

@@ -24,6 +24,9 @@ import { FakeLog } from '../fakes/log.js';
 import { FakePrimary } from '../fakes/replication.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { FailedCopy } from '../../src/domain/replication/failed-copy.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
+import { quotedIn } from '../support/quoted.js';
+import { isIdle } from '../../src/domain/cluster/doing.js';
 
 useVirtualTime({ limit: 120_000 });
 
@@ -98,7 +101,7 @@ function member(options: object = {}) {
   store.onWrite = ({ entitled }) => entitled.has('pg02') || did.push('leave');
   postgres.names = 'barrier';
   postgres.keepReady = call('session ready');
-  news.reported.add(([local, doing, problem]) => reports.push({ local, doing, problem }));
+  news.reported.add(([local, doing, problem]) => reports.push({ local, doing, problem: quotedIn(problem) }));
   const server = {
     start: (from?: Upstream) => step(`start ${from?.name ?? 'alone'}`),
     stop: (mode: string) => step(`stop ${mode}`),
@@ -372,7 +375,12 @@ describe('a copy that fails', () => {
       world.failures['copy pg01'] = badPage;
       assert.equal(await thrice(), 2);
       assert.deepEqual(await run(view), []);
-      assert.match(reports.at(-1)?.local.stoppedCopy ?? '', /failed twice.*base\/5\/9.*pgcm rebuild pg02/);
+      const { stoppedCopy } = reports.at(-1)?.local ?? {};
+      assert.deepEqual(
+        [stoppedCopy?.code, stoppedCopy?.hosts, stoppedCopy?.values['isNative']],
+        ['copy-failed-twice', ['pg02'], true],
+      );
+      assert.match(quotedIn(stoppedCopy) ?? '', /base\/5\/9/);
       assert.deepEqual(await run({ local: 'stopped' }), ['prepare', 'start pg01']);
       etcd({}, { counter: 99, timeline: 4 });
       assert.equal(await thrice(), 2);
@@ -744,7 +752,7 @@ describe('a member that takes over', () => {
 describe('what the control loop reports', () => {
   it('a decision is logged once, and as a warning if there is advice', async () => {
     const { run, world, log } = member();
-    world.local = { unfit: 'no barrier' };
+    world.local = { unfit: uncoded('no barrier') };
     await run({ needsRestart: true }, 1_200);
     world.local = { advice: 'Check the disk' };
     await run();
@@ -767,6 +775,7 @@ describe('what the control loop reports', () => {
       ['out of memory', undefined],
     );
     assert.match(reports[1]?.doing ?? '', /standby.*out of memory/);
+    assert.equal(isIdle(reports[1]?.local), false);
   });
 
   it('a replay and a long start show their progress, even if the timeline changes meanwhile', async () => {

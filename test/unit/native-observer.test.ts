@@ -19,6 +19,7 @@ import { eventually } from '../support/eventually.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
 import type { SortVerdict } from '../../src/domain/checks/sort-order.js';
 import type { ServerProcess } from '../../src/domain/checks/server-access.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
 
 useVirtualTime({ limit: 150_000 });
 
@@ -271,12 +272,12 @@ describe('how a member judges the cluster state and chooses its next action', ()
     host.reports({ state: 'stopped', primaryOf: 0 });
     const { view, local } = await host.observer.look(never);
     assert.deepEqual([view.local, view.isPromotable], ['standby', false]);
-    assert.match(local.unfit ?? '', /refuses pgcm/);
+    assert.deepEqual([local.unfit?.code, local.unfit?.values['cause']], ['unfit-no-session', 'refused']);
   });
 
   it('a standby that needs a restart gets it before a promotion', async () => {
     const host = await new Host('pg02').begin();
-    [host.role, host.fitness] = [standby, { unfit: 'a recovery target', needsRestart: true }];
+    [host.role, host.fitness] = [standby, { unfit: uncoded('a recovery target'), needsRestart: true }];
     host.reports({ state: 'stopped', primaryOf: 0 });
     assert.equal(await host.decides(), 'outdated');
   });
@@ -705,7 +706,7 @@ describe('a member that sorts text differently', () => {
     const host = await new Host('pg02').begin();
     [host.role, host.host, host.sorting] = [standby, 'silent', barred];
     assert.equal(await host.decides(), 'sort-order');
-    assert.equal((await host.look()).unfit, 'it differs');
+    assert.equal((await host.look()).unfit?.code, 'unfit-sort-order');
     host.sorting = { ...barred, barred: undefined };
     assert.equal(await host.decides(), 'lost');
     assert.equal((await host.look()).sortsOtherwise, 'glibc');
@@ -997,11 +998,11 @@ describe('a member whose disk may have lost WAL', () => {
         assert.deepEqual([await after(host, limit - 500), await after(host)], ['restarted', 'lost']);
       });
 
-    const delayed = { walOffer: 0x300n, unfit: 'recovery_min_apply_delay holds back its replay' };
+    const delayed = { walOffer: 0x300n, unfit: uncoded('recovery_min_apply_delay holds back its replay') };
     const recovering = {
       walOffer: 0x300n,
       state: 'starting',
-      unfit: 'PostgreSQL does not accept connections yet',
+      unfit: uncoded('PostgreSQL does not accept connections yet'),
     };
     const [behind, ahead] = [{ walEnd: 0x180n }, { walEnd: 0x280n }];
     for (const [what, pg01, pg03, limit] of [
@@ -1026,7 +1027,9 @@ describe('a member whose disk may have lost WAL', () => {
     it('waits for the replay of an unfit donor that is entitled', async () => {
       const host = await restarted('pg01');
       for (const progress of ['1', '2', '3']) {
-        hears(host, { pg02: { walEnd: 0n, walOffer: 0x300n, unfit: 'it sorts differently', progress } });
+        hears(host, {
+          pg02: { walEnd: 0n, walOffer: 0x300n, unfit: uncoded('it sorts differently'), progress },
+        });
         assert.equal(await after(host, 20_000), 'fetch');
       }
     });
@@ -1247,7 +1250,8 @@ describe('a member whose disk may have lost WAL', () => {
     [host.role, host.files.note] = [at(0x200n), { ...commits(3), isGivenUp: false }];
     host.reports({});
     assert.equal(await host.decides(), 'kept-commits');
-    assert.match((await host.look()).keptCommits ?? '', /^pg02 has 3 commits/);
+    const { hosts, values } = (await host.look()).keptCommits ?? assert.fail();
+    assert.deepEqual([hosts, values['count']], [['pg02'], 3]);
     host.files.note = { ...commits(3), isGivenUp: true };
     assert.equal(await host.decides(), 'differs');
     host.role = primary;

@@ -171,8 +171,7 @@ describe('the promotion of a member', () => {
     assert.match(postgres.names, /barrier/);
   });
 
-  const move = { id: 'a', from: 'pg01', timeline: 3, to: 'pg02' };
-  const handover = { ...move, handover: 700 };
+  const handover = { id: 'a', from: 'pg01', timeline: 3, to: 'pg02', handover: 700 };
   const conflict = { code: 'conflict', retryable: true };
   const change = (parts: Partial<Entitlement>): void => store.put({ ...store.record, ...parts });
   const cacheRecord = (): void => {
@@ -264,14 +263,8 @@ describe('the promotion of a member', () => {
     cacheRecord();
     store.withdrawn.add('b');
     for (const other of [{ id: 'b' }, { from: 'pg03' }, { timeline: 4 }])
-      await assert.rejects(becomePrimary(options, { ...move, ...other }, never), { code: 'conflict' });
+      await assert.rejects(becomePrimary(options, { ...handover, ...other }, never), { code: 'conflict' });
     assert.deepEqual(steps(), []);
-  });
-
-  it('a move without a handover needs its request only for the claim', async () => {
-    onPromote = () => store.withdrawn.add('a');
-    await becomePrimary(options, move, never);
-    assert.equal(store.record.primary, 'pg02');
   });
 
   it('PostgreSQL is not promoted if the claim is in doubt', async () => {

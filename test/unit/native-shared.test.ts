@@ -170,12 +170,12 @@ describe('what a member knows from etcd', () => {
 
   it('a request counts only for its target, and for the current primary and timeline', async () => {
     see({ highest: 4 });
-    const move = { id: 'a', from: 'pg01', timeline: 3, to: 'pg02' };
+    const move = { id: 'a', from: 'pg01', timeline: 3, to: 'pg02', handover: 700 };
     for (const other of [{ from: 'pg03' }, { timeline: 4 }, { to: 'pg03' }]) {
       await know({ moves: [{ ...move, ...other }] });
       assert.equal(shared.requested, undefined);
     }
-    await know({ moves: [move], reports: [memberReport('pg01', { state: 'standby' })] });
+    await know({ moves: [move], reports: [memberReport('pg01', { state: 'stopped' })] });
     assert.deepEqual(shared.requested, move);
   });
 

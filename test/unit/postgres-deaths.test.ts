@@ -5,6 +5,7 @@ import { lastDeath, lastError } from '../../src/adapters/postgres/process/log-re
 import { sleep } from '../../src/util/time/deadline.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { quotedIn } from '../support/quoted.js';
 
 useVirtualTime({ limit: 120_000 });
 
@@ -53,14 +54,14 @@ describe('a PostgreSQL that dies in its replay', () => {
     why = 'the folder is missing';
     await sleep(1_500, never);
     await deaths.note('stopped', never);
-    assert.equal(deaths.current, why);
+    assert.equal(quotedIn(deaths.current), why);
   });
 
   it('keeps its explanation while it runs for a moment after each start', async () => {
     const deaths = new Deaths({ server: { whyDied: () => Promise.resolve('why') }, log: new FakeLog() });
     const after = async (...states: readonly ('stopped' | 'standby')[]): Promise<string | undefined> => {
       for (const state of states) await deaths.note(state, never);
-      return deaths.current;
+      return quotedIn(deaths.current);
     };
     assert.equal(await after('stopped', 'standby'), undefined);
     assert.equal(await after('stopped', 'standby'), 'why');

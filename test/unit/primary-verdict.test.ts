@@ -13,6 +13,7 @@ import { judge, type HostState, type PrimaryEvidence } from '../../src/member/ob
 import type { SharedState } from '../../src/member/shared.js';
 import { memberReport } from '../fakes/checkup.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
 
 const HOUR = 3_600_000;
 const limits = { silence: 500, hang: 10_000 };
@@ -139,7 +140,8 @@ describe("a standby's patience with the primary", () => {
 
   const turns: Record<string, (standby: Standby) => unknown> = {
     'a standby that is down': ({ reports }) => (reports['pg02'] = { state: 'stopped' }),
-    'a standby that is unfit': ({ reports }) => (reports['pg02'] = { unfit: 'its replay is delayed' }),
+    'a standby that is unfit': ({ reports }) =>
+      (reports['pg02'] = { unfit: uncoded('its replay is delayed') }),
     'anybody, if it is expected back as the primary': ({ shared }) => (shared.returning = 'pg03'),
   };
   for (const [name, prepare] of Object.entries(turns))

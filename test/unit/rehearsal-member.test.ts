@@ -10,6 +10,7 @@ import { memberReport } from '../fakes/checkup.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { round } from '../../src/util/tasks/chores.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
 
 useVirtualTime({ limit: 1_000_000 });
 
@@ -138,7 +139,7 @@ describe('the choice of a successor', () => {
       members: [{ name: 'pg03', priority: 0, maintenance: false, settings: {} }],
     } as unknown as Spec;
     assert.deepEqual(
-      [outdone({ streams: false }), outdone({ unfit: 'paused' }), outdone({}, spec)],
+      [outdone({ streams: false }), outdone({ unfit: uncoded('paused') }), outdone({}, spec)],
       [false, false, false],
     );
   });

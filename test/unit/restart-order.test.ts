@@ -13,6 +13,10 @@ import { FakeLog } from '../fakes/log.js';
 import { SimulatedCluster } from '../fakes/operated-cluster.js';
 import { operationOf } from '../support/operations.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { memberReport, serialiseReport } from '../../src/adapters/etcd/stores/cluster/member-records.js';
+import { failedLogins } from '../../src/domain/problems/members/reports.js';
+import { UNCODED, type Problem } from '../../src/domain/problems/problem.js';
+import { memberReport as reportOf } from '../fakes/checkup.js';
 
 useVirtualTime();
 
@@ -82,11 +86,12 @@ describe('the checkpoints before the restart of a standby', () => {
 });
 
 describe('a restart while the primary admits nobody', () => {
-  const LOST_MEMORY = 'could not open shared memory segment "/PostgreSQL.1": No such file or directory';
+  const LOST_MEMORY = failedLogins({ cause: 'lost-memory' });
+  const RIDDLE = failedLogins({ cause: 'faulty', detail: 'a riddle' });
 
-  function restart(error: string, request: object = {}): string {
+  function restart(unserved: Problem | undefined, request: object = {}): string {
     const cluster = new SimulatedCluster();
-    cluster.unserved = `PostgreSQL cannot begin a session: ${error}`;
+    cluster.unserved = unserved;
     const { result, message } = cluster.run({ kind: 'restart', ...request });
     assert.deepEqual(cluster.harms, []);
     return `${result} [${cluster.actions.map((action) => action.split(' ')[0]).join()}] ${message}`;
@@ -98,8 +103,25 @@ describe('a restart while the primary admits nobody', () => {
   });
 
   it('ends no session for an unknown error, unless it is forced', () => {
-    assert.match(restart('a riddle'), /^refused \[\].*a riddle.*pgcm restart --force/);
-    assert.match(restart('a riddle', { flags: ['force'] }), /^done \[restart-primary,restart,restart\]/);
+    assert.match(restart(RIDDLE), /^refused \[\]/);
+    assert.ok(restart(RIDDLE).includes(`${RIDDLE.text}. See: pgcm status`));
+    assert.match(restart(failedLogins({ cause: 'damaged' })), /^refused \[\].*pgcm restart --force/);
+    assert.match(restart(RIDDLE, { flags: ['force'] }), /^done \[restart-primary,restart,restart\]/);
+  });
+
+  it('stops nothing on the word of 0.6.0, unless it is forced', () => {
+    const of060 = (unserved: string): Problem | undefined => {
+      const stored = { ...JSON.parse(serialiseReport(reportOf('a'))), unserved } as object;
+      return memberReport.parse(Buffer.from(JSON.stringify(stored)), 'key').unserved;
+    };
+    for (const text of [
+      'PostgreSQL cannot begin a session: could not open shared memory segment "/PostgreSQL.1" (SQLSTATE 58P01)',
+      'PostgreSQL lacks the processes, memory or files for a new session: no fork',
+    ]) {
+      assert.match(restart(of060(text)), /^refused \[\]/);
+      assert.match(restart(of060(text), { flags: ['force'] }), /^done \[restart-primary,restart,restart\]/);
+    }
+    assert.equal(of060('the disk of /wal (wal) hangs')?.code, UNCODED);
   });
 
   it('stops no standby that could not connect again', () => {

@@ -8,6 +8,9 @@ import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import { ServingCheck } from '../../src/member/observe/serving-check.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
+import { quotedIn } from '../support/quoted.js';
+import { badDisk, type MoveObstacle } from '../../src/domain/problems/members/reports.js';
 
 useVirtualTime();
 
@@ -33,10 +36,16 @@ describe('whether a primary gives its role away', () => {
   let stop: () => Promise<void>;
 
   const finds = (name: string, refusal: string, ...reaches: readonly string[]): void => {
-    const admission = { timeline: 3, recheck: check.recheck ?? 0, refusal, reaches };
+    const admission = {
+      timeline: 3,
+      recheck: check.recheck ?? 0,
+      refusal: refusal === '' ? undefined : uncoded(refusal),
+      reaches,
+    };
     world.reports.set(name, { ...standby, name, admission });
     check.wake();
   };
+  const account = (): unknown => [check.unserved?.code, check.unserved?.values['obstacle']];
   const shutOut = (): void => {
     finds('pg02', 'closed');
     finds('pg03', 'closed', 'pg02');
@@ -84,25 +93,22 @@ describe('whether a primary gives its role away', () => {
     assert.equal(await givesUpWithin(2_000), true);
     await setTimeout(21_000);
     assert.equal(check.cannotServe, false);
-    assert.match(check.unserved ?? '', /because no standby has taken over$/);
+    assert.deepEqual(account(), ['primary-closed', 'not-taken']);
   });
 
-  const obstacles: readonly (readonly [string, () => unknown])[] = [
-    ['clients on other hosts still log in', () => (world.proxiesGetIn = true)],
-    ['maintenance mode is on', () => (world.maintenance = true)],
-    ['the standby that could take over cannot be reached either', () => finds('pg03', 'closed')],
-    [
-      'the standby that could take over cannot be reached either',
-      () => (world.admits = !world.reports.delete('pg03')),
-    ],
-    ['no standby that has every commit could take over', () => world.reports.delete('pg02')],
+  const obstacles: readonly (readonly [MoveObstacle, () => unknown])[] = [
+    ['clients-log-in', () => (world.proxiesGetIn = true)],
+    ['maintenance', () => (world.maintenance = true)],
+    ['successor-closed', () => finds('pg03', 'closed')],
+    ['successor-closed', () => (world.admits = !world.reports.delete('pg03'))],
+    ['no-successor', () => world.reports.delete('pg02')],
   ];
   for (const [why, arrange] of obstacles) {
-    it(`does not, and says so, if ${why}`, async () => {
+    it(`does not, and names the obstacle ${why}`, async () => {
       shutOut();
       arrange();
       assert.equal(await givesUpWithin(3 * HANG), false);
-      assert.ok(check.unserved?.endsWith(`It stays the primary, because ${why}`), check.unserved);
+      assert.deepEqual(account(), ['primary-closed', why]);
     });
   }
 
@@ -151,7 +157,7 @@ describe('whether a primary gives its role away', () => {
     assert.equal(check.keepsLastStandby(), false);
   });
 
-  it('never keeps a standby whose pgcm is silent, or is of an earlier release', () => {
+  it('never keeps a standby whose pgcm is silent, or has not tried to connect yet', () => {
     world.answers = false;
     assert.equal(check.keepsLastStandby(), false);
     world.answers = true;
@@ -164,21 +170,25 @@ describe('whether a primary gives its role away', () => {
     world.waiting = () => [String((commits += 1))];
     check.noteUnwritable('Read-only file system');
     assert.equal(await givesUpWithin(2 * HANG), false);
-    assert.match(check.unserved ?? '', /Read-only file system.*no commit is stuck$/);
+    assert.deepEqual(account(), ['sync-names-unwritable', 'no-stuck-commit']);
+    assert.equal(quotedIn(check.unserved), 'Read-only file system');
     world.waiting = () => ['stuck'];
     assert.equal(await givesUpWithin(2 * HANG), true);
   });
 });
 
-it('pgcm status names the cause', () => {
+it('pgcm status names the cause, and a disk that is the cause only once', () => {
+  const disk = (path: string) => ({ path, holds: [], usual: 0, peak: 0, fault: 'hangs' }) as const;
+  const unserved = badDisk(disk('/wal'), 'maintenance');
   const reports = [
-    { ...standby, name: 'pg01', unserved: 'the port is closed' },
+    { ...standby, name: 'pg01', unserved, disks: [disk('/wal'), disk('/data')] },
     { ...standby, name: 'pg02' },
   ];
   const value = { members: [], moves: [], maintenance: false, reports };
-  const found = servingFindings({ coordination: { kind: 'answer', value } });
+  const [other, cause, ...rest] = servingFindings({ coordination: { kind: 'answer', value } });
+  assert.deepEqual([other?.kind, rest], ['disk-fault', []]);
   assert.deepEqual(
-    found.map(({ weight, kind, subject, text }) => [weight, kind, subject, text]),
-    [['forbids', 'cannot-serve', 'pg01', 'the port is closed']],
+    [cause?.weight, cause?.kind, cause?.hosts, cause?.values['why']],
+    ['forbids', 'cannot-serve', ['pg01'], unserved],
   );
 });

@@ -1,5 +1,6 @@
 import type { Upstream } from '../server.js';
 import type { Milliseconds } from '../time.js';
+import type { Problem } from '../problems/problem.js';
 
 /**
  * A primary can run without being able to serve: no other host gets in, or its commits wait for a standby that pgcm
@@ -12,8 +13,8 @@ export interface Admission {
   readonly timeline: number;
   /** The primary's `recheck` when the attempt began. */
   readonly recheck: number;
-  /** Why the member did not get in. Empty if it did. */
-  readonly refusal: string;
+  /** Why the member did not get in. Undefined if it did. */
+  readonly refusal: Problem | undefined;
   /** Set if the cause is that the network loses large packets, but no small ones. */
   readonly losesLargePackets?: boolean | undefined;
   /** After a refusal: the other entitled standbys at which the member could log in. */
@@ -27,7 +28,7 @@ export interface Witness extends Pick<Admission, 'refusal' | 'losesLargePackets'
 }
 
 export function isShutOut(witnesses: readonly Witness[]): boolean {
-  return witnesses.length > 0 && witnesses.every(({ refusal }) => refusal !== '');
+  return witnesses.length > 0 && witnesses.every(({ refusal }) => refusal !== undefined);
 }
 
 /** A login may fit into small packets. So if the primary's link loses large ones, clients that log in prove nothing. */
@@ -35,7 +36,7 @@ export function hasLossyLink(witnesses: readonly Witness[]): boolean {
   return witnesses.every(({ losesLargePackets }) => losesLargePackets === true);
 }
 
-export type PrimaryRefusal = Pick<Admission, 'refusal' | 'losesLargePackets'>;
+export type PrimaryRefusal = Pick<Admission, 'losesLargePackets'> & { readonly refusal: Problem };
 
 /**
  * Whether `successor` admits a host that the primary shuts out. If it does not, the fault is on the witnesses' side or

@@ -14,6 +14,8 @@ import type { HostSize } from '../operations/sizing.js';
 import type { MoveIn } from '../move/move-in.js';
 import type { NotifyReading } from '../checks/notifications.js';
 import type { ImportState } from '../operations/import.js';
+import type { Problem } from '../problems/problem.js';
+import type { MemberActivity } from './doing.js';
 
 /**
  * A member of a cluster in which pgcm runs PostgreSQL. etcd has a list of these members. A member stays on this list
@@ -29,7 +31,7 @@ export interface ListedMember {
   /** The HOST:PORT of the gRPC API of `pgcm supervise` on this member. */
   readonly api: string;
   /** As in the member's last report. */
-  readonly keptCommits?: string | undefined;
+  readonly keptCommits?: Problem | undefined;
 }
 
 /** What a member tells the others about the rehearsal. */
@@ -64,7 +66,7 @@ export interface MemberReport {
   readonly position: bigint;
   /**
    * Set on an entitled member that misses the primary: where its last complete record ends on the timeline
-   * `record`. It is 0 if the member cannot take over. Absent in the reports of earlier releases.
+   * `record`. It is 0 if the member cannot take over.
    */
   readonly walEnd?: bigint | undefined;
   /** Set on a member that cannot take over, once another reports `walEnd`: how far it can send WAL of that timeline. */
@@ -72,9 +74,9 @@ export interface MemberReport {
   /** The `walEnd` that this offer answers. Earlier WAL was not checked. Undefined if the member offers nothing to anybody. */
   readonly walOfferFrom?: bigint | undefined;
   /** Describes the commits that the primary lacks, and for which this member keeps its data. */
-  readonly keptCommits?: string | undefined;
+  readonly keptCommits?: Problem | undefined;
   /** Why this member makes no further attempt to copy the primary, and what to do. */
-  readonly stoppedCopy?: string | undefined;
+  readonly stoppedCopy?: Problem | undefined;
   /** Set if the cause is a page with a wrong checksum on the primary: its file and block. */
   readonly badPage?: string | undefined;
   /**
@@ -87,8 +89,9 @@ export interface MemberReport {
    * first answer, and on members that are not the primary.
    */
   readonly answers: number;
-  /** What this member is doing, or what it waits for. */
+  /** What this member is doing, or what it waits for. It is only shown: code uses `activity`. */
   readonly doing: string;
+  readonly activity?: MemberActivity | undefined;
   /** How far a long start, replay, promotion, shutdown or repair is. It changes only when that work has advanced. */
   readonly progress?: string | undefined;
   /** Set while this member copies, rewinds or replays data in order to stream again. */
@@ -97,22 +100,19 @@ export interface MemberReport {
   readonly isPromoting?: boolean | undefined;
   /** Set by a standby while pgcm on the primary seems stuck, and no new WAL arrives. */
   readonly suspectsHang?: boolean | undefined;
-  /** The ID of the build of pgcm that runs on this member. A report without it is from version 0.1.0 or older. */
+  /** The ID of the build of pgcm that runs on this member. */
   readonly build?: string | undefined;
-  /** Why this member could not take over as the primary now. Absent if it could. At most 1000 characters. */
-  readonly unfit?: string | undefined;
-  /**
-   * Why PostgreSQL on this member died or does not start, in PostgreSQL's own words. Absent if there is no such
-   * problem. At most 1000 characters.
-   */
-  readonly problem?: string | undefined;
-  /** What this member found when it last connected to the primary. Absent in the reports of earlier releases. */
+  /** Why this member could not take over as the primary now. Absent if it could. */
+  readonly unfit?: Problem | undefined;
+  /** Why PostgreSQL on this member died or does not start, in PostgreSQL's own words. */
+  readonly problem?: Problem | undefined;
+  /** What this member found when it last connected to the primary. */
   readonly admission?: Admission | undefined;
   /** Set by the primary: a new number asks the other members to renew their `admission` now. */
   readonly recheck?: number | undefined;
-  /** Why this primary does not serve as it should. Absent if it does. At most 1000 characters. */
-  readonly unserved?: string | undefined;
-  /** Whether read-only clients may use this member. Absent in the reports of earlier releases. */
+  /** Why this primary does not serve as it should. Absent if it does. */
+  readonly unserved?: Problem | undefined;
+  /** Whether read-only clients may use this member. */
   readonly readers?: ReaderState | undefined;
   /** Set by the primary: the standby that is about to be promoted, and should send its readers away. */
   readonly drain?: string | undefined;
@@ -123,17 +123,17 @@ export interface MemberReport {
   readonly sortsOtherwise?: string | undefined;
   /** The settings of the spec that ALTER SYSTEM overrides on this member. Absent if there is none. */
   readonly overridden?: readonly string[] | undefined;
-  /** Absent in the reports of builds that know no operations. */
+  /** Whether this member follows the spec, and carries out orders. Absent with another cluster manager. */
   readonly obeys?: boolean | undefined;
   /** The answer to this member's current order, once it is carried out. */
   readonly answer?: Answer | undefined;
-  /** Absent in the reports of earlier builds, and with another cluster manager. */
+  /** Absent with another cluster manager. */
   readonly limits?: readonly LayoutLimit[] | undefined;
   readonly size?: HostSize | undefined;
-  /** The disks that are not quick, the worst first. Absent until they are measured, and in the reports of earlier builds. */
+  /** The disks that are not quick, the worst first. Absent until they are measured. */
   readonly disks?: readonly DiskHealth[] | undefined;
   readonly job?: Job | undefined;
-  /** Absent if the rehearsal has found nothing, and in the reports of earlier builds. */
+  /** Absent if the rehearsal has found nothing. */
   readonly rehearsal?: RehearsalStanding | undefined;
   /** The newest format that this build can read. Absent means 1. */
   readonly knowsFormat?: number | undefined;

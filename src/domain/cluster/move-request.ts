@@ -7,11 +7,8 @@ export interface MoveRequest {
   readonly from: string;
   readonly timeline: number;
   readonly to: string;
-  /**
-   * How long the shutdown of `from` may take. If this field is present, `to` had all commits of `from` when the request
-   * was written. Version 0.1.0 omits it, and promotes `to` while `from` still runs.
-   */
-  readonly handover?: Milliseconds | undefined;
+  /** How long the shutdown of `from` may take. `to` had all commits of `from` when the request was written. */
+  readonly handover: Milliseconds;
   /** The etcd key of the failover lock under which the request was made. The request is void without this key. */
   readonly lock?: string | undefined;
 }

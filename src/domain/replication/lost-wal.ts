@@ -1,5 +1,7 @@
 import type { DroppedTail, Entitlement, TimelineRange, WalTail } from './entitlement.js';
-import { describeLostCommits, type LostCommits } from './recovery.js';
+import type { LostCommits } from './recovery.js';
+import { reported } from '../problems/members/reports.js';
+import { foreign, type Problem } from '../problems/problem.js';
 
 /** A disk can forget: after a bad sector, a write cache that lies, or a return to a snapshot, flushed WAL is gone. */
 
@@ -10,8 +12,16 @@ export interface KeptCommits extends LostCommits {
 }
 
 /** Undefined if there is nothing to keep. */
-export const describeKept = (kept: KeptCommits | undefined): string | undefined =>
-  kept?.isGivenUp === false ? describeLostCommits(kept) : undefined;
+export function keptProblem(kept: KeptCommits | undefined): Problem | undefined {
+  if (kept?.isGivenUp !== false) return undefined;
+  const { name, count, first, last, doubt } = kept;
+  return reported('commits-kept', name, {
+    count,
+    first,
+    last,
+    doubt: doubt === '' ? undefined : foreign(doubt),
+  });
+}
 
 const MOST_RANGES = 50;
 

@@ -30,6 +30,8 @@ import { SlotKeeper } from '../duties/slot-keeper.js';
 import type { Upgrading } from './upgrading.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
 import { untilBeat } from '../../util/time/beat.js';
+import { reported } from '../../domain/problems/members/reports.js';
+import { foreign, type Problem } from '../../domain/problems/problem.js';
 
 export interface ControlLoopOptions extends DataRepairOptions {
   readonly settings: Pick<SettingsKeeper, 'keep' | 'end'>;
@@ -58,6 +60,8 @@ const OWN_STOPS: readonly Action[] = [...PLAIN_STOPS, 'restart', 'promote'];
 const LONG_ACTIONS: readonly Action[] = ['copy', 'repair', 'rebuild', 'settle'];
 
 const GIVING_UP: DecisionName = 'giving-up';
+
+const IDLE: readonly string[] = ['primary', 'standby'] satisfies DecisionName[];
 
 /** These actions stop a standby that still works, so its readers can leave first. */
 const PLANNED_STOPS: readonly Action[] = ['restart', 'repair', 'rebuild'];
@@ -173,18 +177,21 @@ export class ControlLoop implements Service {
     }
   }
 
-  #report(local: LocalView, doing: string): void {
+  #report(local: LocalView, doing: string, isIdle = false): void {
     // A member that has lost a promotion to another one is stopped too, but nothing is wrong with it.
-    const failedStart = local.state === 'stopped' && this.#action !== 'promote' ? this.#problem : undefined;
+    const error = local.state === 'stopped' && this.#action !== 'promote' ? this.#problem : undefined;
+    const failedStart =
+      error === undefined ? undefined : reported('postgres-start-failed', [], { error: foreign(error) });
     const { stopped: stoppedCopy, badPage } = this.#data;
-    this.#publish({ ...local, stoppedCopy, badPage }, doing, failedStart ?? this.#deaths.current);
-    const noData = ['empty', 'unfinished'].includes(local.state) ? stoppedCopy : undefined;
+    const idle = isIdle && ({ activity: { code: 'idle' } } as const);
+    this.#publish({ ...local, stoppedCopy, badPage, ...idle }, doing, failedStart ?? this.#deaths.current);
+    const noData = ['empty', 'unfinished'].includes(local.state) ? stoppedCopy?.text : undefined;
     // A director may give this member up after one failure, so it hears only of the member's own.
     const ownProblem = this.#waitsForPrimary ? undefined : this.#problem;
     this.#options.director?.onReport(local, doing, ownProblem ?? noData, this.#isTimeout);
   }
 
-  #publish(local: LocalView, doing: string, problem?: string): void {
+  #publish(local: LocalView, doing: string, problem?: Problem): void {
     const progress = local.progress ?? this.#progress.text;
     this.#reported = [local, doing, problem];
     const step = this.#progress.step(this.#failures > 0);
@@ -239,13 +246,15 @@ export class ControlLoop implements Service {
     if (view.isConfirmed) this.#gaveUp = name === GIVING_UP;
     const noRoom = local.streams ? undefined : this.#data.noRoom?.message;
     const advice = noRoom ?? local.advice ?? this.#deaths.recent;
-    const cause = action === 'restart' && local.unfit !== undefined ? `${reason}: ${local.unfit}` : reason;
+    const cause =
+      action === 'restart' && local.unfit !== undefined ? `${reason}: ${local.unfit.text}` : reason;
     const why = advice === undefined ? cause : `${cause}. ${advice}`;
     this.#local = local;
     this.#wasConfirmed = view.isConfirmed || (this.#wasConfirmed && local.state === 'primary');
     this.#isHealthy =
       view.record === 'good' && (view.isConfirmed || (view.primary === 'works' && local.streams));
-    if (!URGENT.includes(action)) this.#report(local, this.#problem ?? why);
+    const isIdle = IDLE.includes(name) && advice === undefined && this.#problem === undefined;
+    if (!URGENT.includes(action)) this.#report(local, this.#problem ?? why, isIdle);
     if (why !== this.#logged) {
       this.#logged = why;
       const text = `${action}: ${why}`;

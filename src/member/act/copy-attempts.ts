@@ -2,6 +2,8 @@ import { describeError } from '../../domain/errors.js';
 import type { FailedCopy } from '../../domain/replication/failed-copy.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
+import { reported } from '../../domain/problems/members/reports.js';
+import { foreign, type Problem } from '../../domain/problems/problem.js';
 
 /** A short fault of the repository must not cost a delta restore its files. */
 const DELTA_PATIENCE: Milliseconds = 60_000;
@@ -16,13 +18,13 @@ export class CopyAttempts {
   /** The highest percentage that a restore has reached in each of its steps. */
   readonly #furthest = new Map<string, number>();
   #stop:
-    | { readonly why: string; readonly at: Milliseconds; readonly badPage: string | undefined }
+    | { readonly why: Problem; readonly at: Milliseconds; readonly badPage: string | undefined }
     | undefined;
   #timeline: number | undefined;
   #order: string | undefined;
 
   /** Why no further copy is made. */
-  get stopped(): string | undefined {
+  get stopped(): Problem | undefined {
     return this.#stop?.why;
   }
 
@@ -46,9 +48,9 @@ export class CopyAttempts {
   }
 
   /** @returns why the copy stops, if it does */
-  noteCopy(error: FailedCopy, command: string): string | undefined {
+  noteCopy(error: FailedCopy, member: string, isNative: boolean): Problem | undefined {
     if (this.#note(error) === undefined) return undefined;
-    const why = `the copy has stopped, after it failed twice in the same way: ${describeError(error)}. Remove the cause, and then run: ${command}`;
+    const why = reported('copy-failed-twice', member, { error: foreign(describeError(error)), isNative });
     this.#stop = { why, at: monotonic(), badPage: error.badPage };
     return why;
   }

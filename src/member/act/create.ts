@@ -3,7 +3,7 @@ import type { Entitlement, EntitlementStore } from '../../domain/replication/ent
 import { PgcmError } from '../../domain/errors.js';
 import type { Server, ServerState } from '../../domain/server.js';
 import type { LocalRole } from '../../domain/replication/local-role.js';
-import { describeAccess } from '../../domain/checks/server-access.js';
+import { describeAccess } from '../../domain/problems/members/access.js';
 
 export interface CreateOptions {
   readonly member: string;

@@ -22,9 +22,10 @@ import { FailedCopy } from '../../domain/replication/failed-copy.js';
 import type { Decision } from '../decide/decide.js';
 import { CopyAttempts } from './copy-attempts.js';
 import { permitRepair, type RepairCause } from './repair-permits.js';
-import { copyText } from '../../domain/cluster/doing.js';
+import { COPYING_BACKUP, copyText } from '../../domain/cluster/doing.js';
 import { hasUnsettledRefresh } from '../../domain/backup/refresh.js';
 import type { OnProgress } from '../../util/tasks/progress.js';
+import type { Problem } from '../../domain/problems/problem.js';
 
 export interface DataRepairOptions {
   readonly member: string;
@@ -37,7 +38,7 @@ export interface DataRepairOptions {
   readonly backups?: (() => Promise<Pick<LocalBackups, 'data' | 'configure'>>) | undefined;
   readonly chronicle?: Pick<Chronicle, 'note'> | undefined;
   /** Called after each check of the cluster's state, and while this member copies data. */
-  readonly onReport: (local: LocalView, doing: string, problem?: string) => void;
+  readonly onReport: (local: LocalView, doing: string, problem?: Problem) => void;
   /** Tells systemd's watchdog that the loop is alive: in each iteration, and every second during a copy or rewind. */
   readonly onIteration: () => void;
   readonly log: Log;
@@ -66,7 +67,7 @@ export class DataRepair {
   }
 
   /** Why this member makes no further copy. */
-  get stopped(): string | undefined {
+  get stopped(): Problem | undefined {
     return this.#attempts.stopped;
   }
 
@@ -85,7 +86,7 @@ export class DataRepair {
     if (!copies) return decision;
     // The order must get the result of the copy, and may bring the consent that it needs.
     if (order !== undefined) return { ...decision, action: 'rebuild' };
-    return this.stopped === undefined ? decision : { ...decision, action: 'wait', why: this.stopped };
+    return this.stopped === undefined ? decision : { ...decision, action: 'wait', why: this.stopped.text };
   }
 
   #requireRoom(): void {
@@ -131,7 +132,9 @@ export class DataRepair {
       this.#attempts.noteProgress(step, percent);
       orders?.answerWithoutData();
       this.#onProgress(step, amount);
-      onReport(local, step.startsWith('copying') ? `${step}: ${percent} % of the newest backup` : step);
+      const activity = { code: 'copying', percent } as const;
+      if (step === COPYING_BACKUP) onReport({ ...local, activity }, copyText(primary, activity));
+      else onReport(local, step);
     };
     try {
       const tool = await backups();
@@ -292,7 +295,8 @@ export class DataRepair {
     const onProgress = ({ copied, total, files }: CopyProgress): void => {
       const percent = Math.min(99, Math.floor((100 * copied) / Math.max(total, 1)));
       orders?.answerWithoutData();
-      onReport(local, copyText(primary, percent, total));
+      const activity = { code: 'copying', percent, megabytes: Math.ceil(total / 2 ** 20) } as const;
+      onReport({ ...local, activity }, copyText(primary, activity));
       if (copied < total) this.#onProgress('copying the data', { done: copied, total, files });
       else this.#onProgress('syncing the files');
     };
@@ -324,8 +328,7 @@ export class DataRepair {
 
   #afterFailure(error: FailedCopy): PgcmError {
     const { member, orders, chronicle } = this.#options;
-    const command = orders === undefined ? 'systemctl restart pgcm-supervise' : `pgcm rebuild ${member}`;
-    const why = this.#attempts.noteCopy(error, command);
+    const why = this.#attempts.noteCopy(error, member, orders !== undefined)?.text;
     if (why === undefined) return error;
     chronicle?.note('repair', `${member}: ${why}`);
     return new PgcmError('refused', why);

@@ -111,7 +111,7 @@ export class Handover {
     const own = this.#own;
     if (own && monotonic() - own.at < OWN_REQUEST_VALID[move?.id === own.id ? 'seen' : 'unseen']) return own;
     const isClaimed = shared.isClaimed && trusted.claim?.member === move?.to;
-    return isClaimed && move?.handover !== undefined ? { ...move, handover: move.handover } : undefined;
+    return isClaimed ? move : undefined;
   }
 
   async shutDown(signal: AbortSignal): Promise<void> {

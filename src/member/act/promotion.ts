@@ -90,7 +90,7 @@ export async function becomePrimary(
   isStarting = false,
 ): Promise<Promoted> {
   const { replication, server, member, strict } = options;
-  const handover = request !== 'planned' && request?.handover !== undefined ? request : undefined;
+  const handover = request === 'planned' ? undefined : request;
   const began = monotonic();
   const locking = isStarting ? Promise.resolve(undefined) : lockedSession(replication, signal);
   const [session, claimed] = await both(locking, claim(options, request, signal));
@@ -196,7 +196,7 @@ async function claim(
   signal: AbortSignal,
 ): Promise<Claimed> {
   const request = reason === 'planned' ? undefined : reason;
-  const known = await options.seen(signal, request?.handover !== undefined);
+  const known = await options.seen(signal, request !== undefined);
   const latest = options.latest();
   if (latest !== undefined && reason !== undefined) {
     try {

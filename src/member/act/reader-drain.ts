@@ -93,7 +93,7 @@ export class ReaderDrain implements Service {
   ): Promise<void> {
     const { shared, onChange } = this.#options;
     const state = (): ReaderState | undefined => shared.report(member)?.readers;
-    // An earlier release does not report its readers, and would never answer.
+    // A member without a report would never answer.
     if (state() === undefined) return;
     this.#request = { member, stillWanted };
     onChange();

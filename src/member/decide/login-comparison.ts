@@ -1,14 +1,12 @@
-import {
-  accessCauses,
-  describeAccess,
-  mayBeOwnFault,
-  type AccessFailure,
-} from '../../domain/checks/server-access.js';
+import { isDeepStrictEqual } from 'node:util';
+import { mayBeOwnFault, type AccessFailure } from '../../domain/checks/server-access.js';
 import type { AdmissionProbes } from '../../domain/checks/serving.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import type { SharedState } from '../shared.js';
 import { FOLLOWS_WITHIN, successorsOf, whyNoSuccessor } from './successors.js';
+import { failedLogins, reported, type MoveObstacle } from '../../domain/problems/members/reports.js';
+import type { Problem } from '../../domain/problems/problem.js';
 
 export interface LoginComparisonOptions {
   readonly member: string;
@@ -21,13 +19,14 @@ export interface LoginComparisonOptions {
 }
 
 /**
- * - `stays`: a failover is not known to help. The text says why.
+ * - `stays`: a failover is not known to help. The problem says why.
  * - `suspected`: a successor admits the login that the primary fails.
  * - `proven`: each comparison has shown that, for hang-timeout.
  */
-export type LoginFault =
-  | { readonly kind: 'stays'; readonly text: string }
-  | { readonly kind: 'suspected' | 'proven'; readonly text: string; readonly since: Milliseconds };
+export type LoginFault = { readonly failure: AccessFailure; readonly problem: Problem } & (
+  | { readonly kind: 'stays' }
+  | { readonly kind: 'suspected' | 'proven'; readonly since: Milliseconds }
+);
 
 /**
  * An error does not say whether the next primary would have it too. So the primary tries one and the same login at
@@ -50,14 +49,19 @@ export class LoginComparison {
   seeReports(): void {
     const { member, shared } = this.#options;
     const { name, unserved } = shared.report(shared.trusted?.primary ?? '') ?? {};
-    if (name !== member && unserved?.startsWith(accessCauses.exhausted.text) === true)
+    if (
+      name !== member &&
+      reported.is(unserved, 'primary-fails-logins') &&
+      unserved.values.cause === 'exhausted'
+    )
       this.#blamesLoadUntil = monotonic() + FOLLOWS_WITHIN;
   }
 
   /** @param failure that of pgcm's latest login to the local primary */
   async see(failure: AccessFailure | undefined, signal: AbortSignal): Promise<void> {
     const fault = failure && mayBeOwnFault(failure) ? await this.#compare(failure, signal) : undefined;
-    const isNew = fault?.kind !== this.#fault?.kind || fault?.text !== this.#fault?.text;
+    const isNew =
+      fault?.kind !== this.#fault?.kind || !isDeepStrictEqual(fault?.problem, this.#fault?.problem);
     this.#fault = fault;
     if (isNew) this.#options.onChange();
   }
@@ -68,24 +72,20 @@ export class LoginComparison {
     if (shared.trusted?.primary !== member || self === undefined) return undefined;
     // An error that only pgcm's own role gets keeps no client out.
     if ((await probes.tryLogin(self, signal)) !== 'fails') return undefined;
-    const text = describeAccess(failure);
     const obstacle = await this.#whyNoMove(failure, signal);
-    if (obstacle !== undefined)
-      return { kind: 'stays', text: `${text}. It stays the primary, because ${obstacle}` };
+    const problem = failedLogins(failure, obstacle);
+    if (obstacle !== undefined) return { kind: 'stays', failure, problem };
     const since = this.#fault === undefined || this.#fault.kind === 'stays' ? monotonic() : this.#fault.since;
-    return { kind: monotonic() - since >= hang ? 'proven' : 'suspected', text, since };
+    return { kind: monotonic() - since >= hang ? 'proven' : 'suspected', failure, problem, since };
   }
 
-  async #whyNoMove({ cause }: AccessFailure, signal: AbortSignal): Promise<string | undefined> {
+  async #whyNoMove({ cause }: AccessFailure, signal: AbortSignal): Promise<MoveObstacle | undefined> {
     const { member, shared, probes } = this.#options;
     const why = whyNoSuccessor(member, shared);
     if (why !== undefined) return why;
-    if (cause === 'exhausted' && monotonic() < this.#blamesLoadUntil)
-      return 'the last primary had the same trouble, so the load is the likely cause';
+    if (cause === 'exhausted' && monotonic() < this.#blamesLoadUntil) return 'exhausted-by-load';
     const successors = successorsOf(member, shared).flatMap((name) => shared.upstream(name) ?? []);
     const outcomes = await Promise.all(successors.map((one) => probes.tryLogin(one, signal)));
-    return outcomes.includes('works')
-      ? undefined
-      : 'no standby that could take over admits that login either';
+    return outcomes.includes('works') ? undefined : 'successor-fails';
   }
 }

@@ -3,6 +3,7 @@ import { memberIn } from '../../domain/operations/spec.js';
 import { standbysOf } from '../../domain/replication/entitlement-plan.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { SharedState } from '../shared.js';
+import type { MoveObstacle } from '../../domain/problems/members/reports.js';
 
 type Shared = Pick<SharedState, 'trusted' | 'coordination' | 'report' | 'maintenance'>;
 
@@ -22,10 +23,13 @@ export function successorsOf(primary: string, shared: Shared, isHopeless = false
   });
 }
 
-export function whyNoSuccessor(primary: string, shared: Shared, isHopeless = false): string | undefined {
-  if (shared.maintenance) return 'maintenance mode is on';
-  if (successorsOf(primary, shared, isHopeless).length === 0)
-    return 'no standby that has every commit could take over';
+export function whyNoSuccessor(
+  primary: string,
+  shared: Shared,
+  isHopeless = false,
+): MoveObstacle | undefined {
+  if (shared.maintenance) return 'maintenance';
+  if (successorsOf(primary, shared, isHopeless).length === 0) return 'no-successor';
   const isLeftAlone = memberIn(shared.coordination?.spec, primary).maintenance;
-  return isLeftAlone && !isHopeless ? 'this member is in maintenance' : undefined;
+  return isLeftAlone && !isHopeless ? 'left-alone' : undefined;
 }

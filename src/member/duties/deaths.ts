@@ -4,6 +4,8 @@ import type { Server } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import type { View } from '../decide/decide.js';
+import { reported } from '../../domain/problems/members/reports.js';
+import { foreign, type Problem } from '../../domain/problems/problem.js';
 
 /** pgcm restarts PostgreSQL within seconds. An administrator who is paged should still find the reason. */
 const SHOWN_FOR: Milliseconds = 3_600_000;
@@ -33,8 +35,9 @@ export class Deaths {
   }
 
   /** Why PostgreSQL died, as long as it accepts no connections, or keeps dying. */
-  get current(): string | undefined {
-    return this.#isBack ? undefined : this.#last?.why;
+  get current(): Problem | undefined {
+    if (this.#isBack || this.#last === undefined) return undefined;
+    return reported('postgres-died', [], { error: foreign(this.#last.why) });
   }
 
   /** When and why PostgreSQL died, if it is back, and the crash was not long ago. */

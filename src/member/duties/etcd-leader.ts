@@ -1,5 +1,5 @@
 import type { Address } from '../../domain/address.js';
-import { describeError } from '../../domain/errors.js';
+import { describeError, hasCode } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
@@ -52,12 +52,11 @@ export class EtcdLeader implements Chore {
 
   /** Only a missing right is worth a warning. Other failures pass, and an outage of etcd is reported elsewhere. */
   #onFailure(thrown: unknown): undefined {
-    const error = describeError(thrown);
-    if (this.#hasWarned || !error.includes('permission denied')) return undefined;
+    if (this.#hasWarned || !hasCode(thrown, 'forbidden')) return undefined;
     this.#hasWarned = true;
     this.#options.log.warn(
       events.configWarning,
-      { option: 'etcd-user', error },
+      { option: 'etcd-user', error: describeError(thrown) },
       `pgcm may not move the etcd leader away from ${this.#options.member}, so a failover may have to wait for an ` +
         'election in etcd. Newer versions of etcd allow this only for the role root: etcdctl user grant-role USER root',
     );

@@ -1,4 +1,5 @@
-import { describeKept } from '../../domain/replication/lost-wal.js';
+import { isDeepStrictEqual } from 'node:util';
+import { keptProblem } from '../../domain/replication/lost-wal.js';
 import type { Chore } from '../../util/tasks/chores.js';
 import type { MemberOptions } from '../options.js';
 import type { SharedState } from '../shared.js';
@@ -7,7 +8,7 @@ type Lister = Pick<MemberOptions, 'self' | 'wal' | 'coordination'>;
 
 /** Writes this member's entry in the member list. Unlike its report, that stays while the host is off. */
 export async function listMember({ self, wal, coordination }: Lister, signal: AbortSignal): Promise<void> {
-  const keptCommits = describeKept(await wal.kept.read());
+  const keptCommits = keptProblem(await wal.kept.read());
   await coordination.list({ ...self, ...(keptCommits && { keptCommits }) }, signal);
 }
 
@@ -16,7 +17,12 @@ export function listingChore(lister: Lister, shared: Pick<SharedState, 'member' 
     name: 'keeping the entry in the member list',
     async look(signal) {
       const [listed, report] = [shared.member(lister.self.name), shared.report(lister.self.name)];
-      if (listed === undefined || report === undefined || listed.keptCommits === report.keptCommits) return;
+      if (
+        listed === undefined ||
+        report === undefined ||
+        isDeepStrictEqual(listed.keptCommits, report.keptCommits)
+      )
+        return;
       // The next round tries again.
       await listMember(lister, signal).catch(() => undefined);
     },

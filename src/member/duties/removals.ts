@@ -36,7 +36,7 @@ export interface RemovalsOptions {
 
 /**
  * Keeps hosts that `pgcm remove` has removed out of the cluster. Such a host does not run PostgreSQL. The other members
- * do not rely on that, because the host may run an earlier release, or may not reach etcd.
+ * do not rely on that, because the host may not reach etcd.
  */
 export class Removals implements Service {
   readonly name = 'keeping removed hosts out';

@@ -10,6 +10,7 @@ import type { SecondOpinion } from '../observe/primary/second-opinion.js';
 import type { SharedState } from '../shared.js';
 import type { HostLimits } from '../observe/layout-watch.js';
 import { running } from '../../domain/operations/operation.js';
+import type { Problem } from '../../domain/problems/problem.js';
 
 export interface ReporterOptions {
   /** The name of this member. */
@@ -25,9 +26,6 @@ export interface ReporterOptions {
   readonly orders?: Pick<Orders, 'answer' | 'overridden'> | undefined;
   readonly registration: Pick<Registration<MemberReport>, 'set'>;
 }
-
-/** The maximum length of each text in a report, in characters. */
-const MAX_DOING_LENGTH = 1_000;
 
 /** Writes the status report of this member to etcd. */
 export class Reporter {
@@ -46,7 +44,7 @@ export class Reporter {
   }
 
   /** Reports what the control loop has found, and what it is doing. */
-  report(local: LocalView, doing: string, problem?: string): void {
+  report(local: LocalView, doing: string, problem?: Problem): void {
     const { member: name, shared, orders } = this.#options;
     const { state, timeline, position, isKnown, unfit, isOldProgram, exposure, sortsOtherwise } = local;
     this.#notePosition(position);
@@ -54,7 +52,8 @@ export class Reporter {
       name,
       streams: local.streams && !this.#lacksRestoredData(local),
       position: this.#position,
-      doing: doing.slice(0, MAX_DOING_LENGTH),
+      doing,
+      ...(local.activity && { activity: local.activity }),
       state: isKnown ? state : UNKNOWN,
       primaryOf: timeline,
       record: shared.trusted?.timeline ?? shared.seen?.timeline ?? 0,
@@ -76,8 +75,8 @@ export class Reporter {
       ...(orders?.overridden[0] !== undefined && { overridden: orders.overridden }),
       // An answer goes out only together with the state that has followed the order.
       ...(orders && { obeys: true, knowsFormat: NEWEST_FORMAT, answer: orders.answer }),
-      unfit: unfit?.slice(0, MAX_DOING_LENGTH),
-      problem: problem?.slice(0, MAX_DOING_LENGTH),
+      unfit,
+      problem,
     };
     this.publish();
   }
@@ -121,7 +120,7 @@ export class Reporter {
     registration.set({
       ...this.#lastReport,
       ...(lost && { state: lost, primaryOf: 0 }),
-      unfit: unfit ?? (state === 'standby' ? disk.fault?.slice(0, MAX_DOING_LENGTH) : undefined),
+      unfit: unfit ?? (state === 'standby' ? disk.fault : undefined),
       disks: disk.published,
       asks: question,
       answers: isPrimary ? answer : 0,

@@ -1,5 +1,4 @@
 import {
-  describeAccess,
   isUnexplainedWait,
   verdictOf,
   type AccessFailure,
@@ -12,6 +11,8 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { onlyState, type LocalView } from './local-view.js';
 import type { LoginCheck } from './login-check.js';
+import { describeAccess } from '../../domain/problems/members/access.js';
+import { accessValues, reported } from '../../domain/problems/members/reports.js';
 
 export interface AccessWatchOptions {
   readonly server: Pick<Server, 'process' | 'writtenTimeline' | 'recovery' | 'run'>;
@@ -71,8 +72,8 @@ export class AccessWatch {
     const isSilent = role.kind === 'failed' && isUnexplainedWait(role);
     this.#unansweredSince = isSilent ? (this.#unansweredSince ?? monotonic()) : undefined;
     const found = role.kind === 'answered' ? this.#withAnswer(role) : await this.#withoutAnswer(role, signal);
-    const reported = [found.access.session, found.access.login].find((one) => verdictOf(one) === 'serves');
-    const advice = reported && `pgcm cannot log in: ${describeAccess(reported)}`;
+    const shown = [found.access.session, found.access.login].find((one) => verdictOf(one) === 'serves');
+    const advice = shown && `pgcm cannot log in: ${describeAccess(shown)}`;
     this.#last = { ...found, local: { ...found.local, advice } };
     return this.#last;
   }
@@ -104,18 +105,18 @@ export class AccessWatch {
     const access = { process, session, login: logins.failure };
     const state = this.#stateOf(process, session);
     if (state === 'starting') {
-      const unfit = 'PostgreSQL does not accept connections yet';
+      const unfit = reported('unfit-starting', []);
       return { access, local: { ...onlyState(state), recovery: await server.recovery(), unfit } };
     }
     if (state === 'stopping')
-      return { access, local: { ...onlyState(state), unfit: 'PostgreSQL is shutting down' } };
+      return { access, local: { ...onlyState(state), unfit: reported('unfit-stopping', []) } };
     const known = this.#last?.local.state === state ? this.#last.local : undefined;
     if (state === 'primary')
       return {
         access,
         local: known ?? { ...onlyState(state), timeline: await server.writtenTimeline(signal) },
       };
-    const unfit = `a promotion needs a session, but ${describeAccess(session)}`;
+    const unfit = reported('unfit-no-session', [], accessValues(session));
     return { access, local: { ...(known ?? onlyState(state)), streams: process.streams, unfit } };
   }
 

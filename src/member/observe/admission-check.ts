@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
 import { standbysOf } from '../../domain/replication/entitlement-plan.js';
 import type { Upstream } from '../../domain/server.js';
-import { MOST_REFUSAL_LENGTH, type Admission, type AdmissionProbes } from '../../domain/checks/serving.js';
+import type { Admission, AdmissionProbes } from '../../domain/checks/serving.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import type { Service } from '../../util/tasks/service-group.js';
@@ -62,13 +62,12 @@ export class AdmissionCheck implements Service {
     const last = this.#admission;
     // Right after a promotion, the new primary has more urgent work than a login.
     if (last?.timeline !== timeline) this.#loginAt = nextBeat(superviseRounds.primaryPort);
-    const isInDoubt = last !== undefined && (last.refusal !== '' || last.recheck < recheck);
+    const isInDoubt = last !== undefined && (last.refusal !== undefined || last.recheck < recheck);
     const logsIn = isInDoubt || monotonic() >= this.#loginAt;
     if (logsIn) this.#loginAt = monotonic() + superviseRounds.primaryLogin;
     const closed = await probes.whyClosed(primary, logsIn, signal);
-    const refusal = closed?.refusal.slice(0, MOST_REFUSAL_LENGTH) ?? '';
-    const reaches = refusal === '' ? [] : await this.#reached(record, signal);
-    const found = { ...closed, timeline, recheck, refusal, reaches };
+    const reaches = closed === undefined ? [] : await this.#reached(record, signal);
+    const found = { ...closed, timeline, recheck, refusal: closed?.refusal, reaches };
     if (this.#workingPrimary()?.name !== primary.name || isDeepStrictEqual(found, last)) return;
     this.#admission = found;
     onChange();

@@ -1,7 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import {
   cripples,
-  describeDisk,
   MOST_DISKS,
   notable,
   patienceFor,
@@ -20,6 +19,8 @@ import { periodically } from '../../util/tasks/periodically.js';
 import { HANG_TICKS, WriteTimer } from './write-timer.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
 import { onBeat } from '../../util/time/beat.js';
+import { badDisk } from '../../domain/problems/members/reports.js';
+import type { Problem } from '../../domain/problems/problem.js';
 
 export interface DiskCheckOptions {
   readonly local: Pick<LocalRoles, 'flush'>;
@@ -94,9 +95,9 @@ export class DiskCheck implements Service {
   }
 
   /** Names a disk that hangs or fails, if there is one. */
-  get fault(): string | undefined {
+  get fault(): Problem | undefined {
     const [worst] = this.#disks ?? [];
-    return worst?.fault && describeDisk(worst);
+    return worst?.fault && badDisk(worst);
   }
 
   /** Each file system that has been measured, with the exact time of its latest write. */
@@ -167,11 +168,11 @@ export class DiskCheck implements Service {
     this.#disks = isTelling ? notable(known) : undefined;
     if (known.some((one) => one.fault === 'hangs')) this.#stalledAt = this.#ticks;
     if (hadStalled !== this.hasStalled || !isDeepStrictEqual(disks, this.#disks)) this.#options.onChange();
-    if (this.fault !== undefined && this.fault !== fault)
+    if (this.fault !== undefined && !isDeepStrictEqual(this.fault, fault))
       this.#options.log.warn(
         events.postgresWarning,
         {},
-        `${this.fault}. To see why, run: journalctl --dmesg`,
+        `${this.fault.text}. To see why, run: journalctl --dmesg`,
       );
   }
 

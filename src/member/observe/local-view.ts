@@ -3,6 +3,8 @@ import type { TimelineSwitch } from '../../domain/replication/wal-position.js';
 import type { View } from '../decide/decide.js';
 import type { Exposure } from '../../domain/server.js';
 import type { RepairStep } from '../../domain/cluster/coordination.js';
+import type { MemberActivity } from '../../domain/cluster/doing.js';
+import type { Problem } from '../../domain/problems/problem.js';
 
 /** A member reports this state until it has been able to look at its PostgreSQL. */
 export const UNKNOWN = 'unknown';
@@ -25,7 +27,7 @@ export interface LocalView {
   /** Set while PostgreSQL is starting. */
   readonly recovery?: Recovery;
   /** Why this member could not take over now. */
-  readonly unfit?: string | undefined;
+  readonly unfit?: Problem | undefined;
   readonly isOldProgram?: boolean;
   readonly exposure?: Exposure;
   /** See `MemberReport`. */
@@ -34,8 +36,9 @@ export interface LocalView {
   readonly walEnd?: bigint | undefined;
   readonly walOffer?: bigint | undefined;
   readonly walOfferFrom?: bigint | undefined;
-  readonly keptCommits?: string | undefined;
-  readonly stoppedCopy?: string | undefined;
+  readonly keptCommits?: Problem | undefined;
+  readonly stoppedCopy?: Problem | undefined;
+  readonly activity?: MemberActivity | undefined;
   readonly badPage?: string | undefined;
   /** Whether this standby has restarted, and is not yet found promotable. Unlike `View.mayLackWal`, it needs no record. */
   readonly isInDoubt?: boolean;

@@ -20,6 +20,7 @@ import { formatDuration } from '../../domain/spans.js';
 import { monotonic } from '../../util/time/clock.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { ServerAccess } from '../../domain/checks/server-access.js';
+import { reported } from '../../domain/problems/members/reports.js';
 
 export interface ObserverOptions extends AccessWatchOptions, PrimaryCheckOptions {
   readonly server: AccessWatchOptions['server'] &
@@ -152,7 +153,10 @@ export class Observer {
     const fitness = local.state === 'standby' || local.state === 'primary' ? this.#options.fitness() : {};
     const sorting = this.#options.sorting?.();
     // A running primary keeps the libraries that it has loaded. After a restart, it is barred like any other member.
-    const barred = local.state === 'primary' ? undefined : sorting?.barred;
+    const barred =
+      local.state === 'primary' || sorting?.barred === undefined
+        ? undefined
+        : reported('unfit-sort-order', member, { difference: sorting.difference });
     const isConfirmed = record?.primary === member && record.timeline === local.timeline;
     // An empty folder proves nothing, because its disk may only be unmounted.
     const isDiscarded = local.state === 'unfinished' && !this.hasOwnChanges;

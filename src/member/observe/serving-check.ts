@@ -1,4 +1,5 @@
-import { cripples, describeDisk, isClearlyBetter } from '../../domain/checks/disk-health.js';
+import { isDeepStrictEqual } from 'node:util';
+import { cripples, isClearlyBetter } from '../../domain/checks/disk-health.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
 import {
   hasLossyLink,
@@ -22,6 +23,8 @@ import type { SharedState } from '../shared.js';
 import type { DiskTrouble } from './disk-check.js';
 import type { LoginCheck } from './login-check.js';
 import { FOLLOWS_WITHIN, successorsOf, whyNoSuccessor } from '../decide/successors.js';
+import { badDisk, failedLogins, reported, type MoveObstacle } from '../../domain/problems/members/reports.js';
+import { foreign, type Problem } from '../../domain/problems/problem.js';
 
 export interface ServingCheckOptions {
   readonly member: string;
@@ -86,13 +89,15 @@ type Stage =
   | { readonly kind: 'serving' }
   | Trial
   | { readonly kind: 'offer'; readonly since: Milliseconds }
-  | { readonly kind: 'rest'; readonly why: string; readonly until: Milliseconds };
+  | { readonly kind: 'rest'; readonly why: MoveObstacle; readonly until: Milliseconds };
 
 const SERVING: Stage = { kind: 'serving' };
 
+type Fault = (obstacle?: MoveObstacle) => Problem;
+
 interface Verdict {
   /** What is wrong, and why this member is still the primary. */
-  readonly unserved?: string | undefined;
+  readonly unserved?: Problem | undefined;
   /** Whether the role may yet move, so that the last standby must stay entitled. */
   readonly isPending?: boolean;
 }
@@ -110,7 +115,7 @@ export class ServingCheck implements Service, ServingWatch {
   #recheck: number | undefined;
   #stage: Stage = SERVING;
   #unwritable: { readonly why: string; readonly at: Milliseconds } | undefined;
-  #unserved: string | undefined;
+  #unserved: Problem | undefined;
   #blamesLoadUntil: Milliseconds = -Infinity;
 
   constructor(options: ServingCheckOptions) {
@@ -118,7 +123,7 @@ export class ServingCheck implements Service, ServingWatch {
   }
 
   /** Why this primary does not serve as it should. */
-  get unserved(): string | undefined {
+  get unserved(): Problem | undefined {
     return this.#unserved;
   }
 
@@ -186,8 +191,9 @@ export class ServingCheck implements Service, ServingWatch {
     });
     if (!isPending && this.#stage.kind !== 'rest') this.#stage = SERVING;
     if (!isPending && keeping !== undefined) keeping.isOver = true;
-    if (unserved === this.#unserved && couldNotServe === this.cannotServe) return;
-    if (unserved !== undefined && unserved !== this.#unserved) log.warn(events.postgresWarning, {}, unserved);
+    const isSame = isDeepStrictEqual(unserved, this.#unserved);
+    if (isSame && couldNotServe === this.cannotServe) return;
+    if (unserved !== undefined && !isSame) log.warn(events.postgresWarning, {}, unserved.text);
     this.#unserved = unserved;
     onChange();
   }
@@ -207,32 +213,29 @@ export class ServingCheck implements Service, ServingWatch {
     if (trouble !== undefined && obstacle === undefined) return this.#tryDisk(trouble);
     if (this.#stage.kind === 'trial' && this.#stage.of === 'disk') this.#stage = SERVING;
     const verdict = this.#judgeLogins() ?? (await this.#judgeAccess(record, signal));
-    const ofDisk =
-      trouble && `${describeDisk(trouble.disk)}. It stays the primary, because ${obstacle ?? ''}`;
-    return { ...verdict, unserved: verdict.unserved ?? ofDisk ?? this.#options.logins.fault?.text };
+    const ofDisk = trouble && badDisk(trouble.disk, obstacle);
+    return { ...verdict, unserved: verdict.unserved ?? ofDisk ?? this.#options.logins.fault?.problem };
   }
 
   #tryDisk({ disk, grace }: DiskTrouble): Verdict {
     const { since } = this.#trial('disk');
     if (monotonic() - since >= grace) this.#offer();
-    return { unserved: describeDisk(disk), isPending: true };
+    return { unserved: badDisk(disk), isPending: true };
   }
 
-  #whyNoBetterDisk(trouble: DiskTrouble): string | undefined {
+  #whyNoBetterDisk(trouble: DiskTrouble): MoveObstacle | undefined {
     const { member, shared } = this.#options;
     const { disk, waited } = trouble;
     // If all storage stalls, etcd does too, and the reports in it still show healthy disks.
     const published = shared.report(member)?.disks ?? [];
     if (!published.some(({ fault, usual }) => fault === disk.fault && usual === disk.usual))
-      return 'the disks of the other members have not been compared yet';
+      return 'disks-uncompared';
     if (disk.fault === undefined && monotonic() < this.#blamesLoadUntil) {
       this.#blamesLoadUntil = monotonic() + FOLLOWS_WITHIN;
-      return 'the last primary was slow too, so the load is the likely cause';
+      return 'slow-by-load';
     }
     const isBetter = (name: string): boolean => isClearlyBetter(shared.report(name)?.disks, disk, waited);
-    return this.#successors(trouble).some(isBetter)
-      ? undefined
-      : 'no standby that could take over has clearly better disks';
+    return this.#successors(trouble).some(isBetter) ? undefined : 'no-better-disk';
   }
 
   #noteSlowPrimary(): void {
@@ -247,10 +250,9 @@ export class ServingCheck implements Service, ServingWatch {
     const { fault } = this.#options.logins;
     if (fault === undefined || fault.kind === 'stays') return undefined;
     const obstacle = this.#whyNoMove();
-    if (obstacle !== undefined)
-      return { unserved: `${fault.text}. It stays the primary, because ${obstacle}` };
+    if (obstacle !== undefined) return { unserved: failedLogins(fault.failure, obstacle) };
     if (fault.kind === 'proven') this.#offer();
-    return { unserved: fault.text, isPending: true };
+    return { unserved: fault.problem, isPending: true };
   }
 
   async #judgeAccess(record: Entitlement, signal: AbortSignal): Promise<Verdict> {
@@ -263,7 +265,7 @@ export class ServingCheck implements Service, ServingWatch {
       isKeeping && witnesses.length < all.length && monotonic() - keeping.since < ANSWER_LIMIT;
     if (awaitsAnswer && (isClosed || witnesses.length === 0) && !this.cannotServe)
       return { unserved: this.#unserved, isPending: true };
-    const fault = isClosed ? closedText(witnesses) : this.#unwritableText();
+    const fault = isClosed ? closedFault(witnesses) : this.#unwritableFault();
     if (fault === undefined) {
       // The last standby may have left for an error that the other members do not count.
       if (isKeeping) await this.#options.logins.checkFault(signal);
@@ -272,18 +274,18 @@ export class ServingCheck implements Service, ServingWatch {
     const obstacle =
       this.#whyNoMove() ??
       (await (isClosed ? this.#tryClosed(record, witnesses, signal) : this.#tryUnwritable(signal)));
-    if (obstacle !== undefined) return { unserved: `${fault}. It stays the primary, because ${obstacle}` };
+    if (obstacle !== undefined) return { unserved: fault(obstacle) };
     // Each new text is a write to etcd, so a trial that may end as the last one did keeps the old text.
-    return { unserved: this.cannotServe ? fault : (this.#unserved ?? fault), isPending: true };
+    return { unserved: this.cannotServe ? fault() : (this.#unserved ?? fault()), isPending: true };
   }
 
-  #whyNoMove(trouble?: DiskTrouble): string | undefined {
+  #whyNoMove(trouble?: DiskTrouble): MoveObstacle | undefined {
     const { member, shared } = this.#options;
     const [stage, isHopeless] = [this.#stage, this.#isHopeless(trouble)];
     const why = whyNoSuccessor(member, shared, isHopeless);
     if (why !== undefined || isHopeless) return why;
     if (stage.kind === 'offer' && monotonic() - stage.since >= OFFER_LIMIT)
-      return this.#beginRest('no standby has taken over');
+      return this.#beginRest('not-taken');
     return stage.kind === 'rest' && monotonic() < stage.until ? stage.why : undefined;
   }
 
@@ -292,17 +294,16 @@ export class ServingCheck implements Service, ServingWatch {
     record: Entitlement,
     witnesses: readonly Witness[],
     signal: AbortSignal,
-  ): Promise<string | undefined> {
+  ): Promise<MoveObstacle | undefined> {
     const { clients, hang } = this.#options;
-    if (!(await this.#hasOpenSuccessor(witnesses, signal)))
-      return 'the standby that could take over cannot be reached either';
+    if (!(await this.#hasOpenSuccessor(witnesses, signal))) return 'successor-closed';
     const trial = this.#trial('access');
     const age = monotonic() - trial.since;
     if (hasLossyLink(witnesses)) {
       if (age >= hang) this.#offer();
       return undefined;
     }
-    if (await clients.hasNewLogin(age, signal)) return this.#beginRest('clients on other hosts still log in');
+    if (await clients.hasNewLogin(age, signal)) return this.#beginRest('clients-log-in');
     // Clients with open connections prove nothing, so some proxies must log in again. That is left until late, because
     // a proxy that fails holds its clients. But while the last standby is kept, their commits wait anyway.
     if (trial.probesEndedAt === undefined) {
@@ -324,14 +325,13 @@ export class ServingCheck implements Service, ServingWatch {
   }
 
   /** @returns what speaks against a move */
-  async #tryUnwritable(signal: AbortSignal): Promise<string | undefined> {
+  async #tryUnwritable(signal: AbortSignal): Promise<MoveObstacle | undefined> {
     const { shared, clients, hang } = this.#options;
-    if (!this.#successors().some((name) => shared.report(name)?.streams === true))
-      return 'no standby that has every commit streams from it';
+    if (!this.#successors().some((name) => shared.report(name)?.streams === true)) return 'no-stream';
     const now = await clients.waitingCommits(signal);
     const trial = this.#trial('access');
     trial.waiting = trial.waiting?.filter((id) => now.includes(id)) ?? now;
-    if (trial.waiting.length === 0) return 'no commit is stuck';
+    if (trial.waiting.length === 0) return 'no-stuck-commit';
     if (monotonic() - trial.since >= hang) this.#offer();
     return undefined;
   }
@@ -352,7 +352,7 @@ export class ServingCheck implements Service, ServingWatch {
     this.#stage = { kind: 'offer', since: monotonic() };
   }
 
-  #beginRest(why: string): string {
+  #beginRest(why: MoveObstacle): MoveObstacle {
     this.#stage = { kind: 'rest', why, until: monotonic() + REST };
     return why;
   }
@@ -378,13 +378,15 @@ export class ServingCheck implements Service, ServingWatch {
     );
   }
 
-  #unwritableText(): string | undefined {
+  #unwritableFault(): Fault | undefined {
     const last = this.#unwritable;
     if (last === undefined || monotonic() - last.at >= UNWRITABLE_FOR) return undefined;
-    return `pgcm cannot change the synchronous standbys of ${this.#options.member}: ${last.why}`;
+    return (obstacle) =>
+      reported('sync-names-unwritable', this.#options.member, { error: foreign(last.why), obstacle });
   }
 }
 
-function closedText([first]: readonly Witness[]): string {
-  return `no other member can open a connection to the primary's PostgreSQL (${first?.name ?? ''}: ${first?.refusal ?? ''})`;
+function closedFault([first]: readonly Witness[]): Fault | undefined {
+  const { name: witness = '', refusal } = first ?? {};
+  return refusal && ((obstacle) => reported('primary-closed', [], { witness, refusal, obstacle }));
 }

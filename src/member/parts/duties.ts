@@ -118,7 +118,7 @@ function report(
     serving: () => ({
       admission: admission?.admission,
       recheck: serving?.recheck,
-      unserved: serving === undefined ? logins.fault?.text : serving.unserved,
+      unserved: serving === undefined ? logins.fault?.problem : serving.unserved,
     }),
   });
   // A standby may have asked through etcd whether this member is alive. The report is the reply: see second-opinion.ts.

@@ -97,7 +97,7 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
     shared,
     log,
     trials: options.trials,
-    diskFault: () => disk.fault,
+    diskFault: () => disk.fault?.text,
     onChange: news.rehearsed.tell,
   });
   const promotion = new OwnPromotion();

@@ -14,7 +14,7 @@ const lossesOf = ({ operation }: WorldOf<'restart'>): string =>
 export const describeInPlace = (world: WorldOf<'restart'>): string =>
   `${world.primary} in place, because ${lossesOf(world)}. Pooled clients wait for some seconds, and the others must reconnect once`;
 
-/** Members of an earlier release do not answer in these phases. So they stop the restart before any client waits. */
+/** Members of 0.6.0 do not answer in these phases. So they stop the restart before any client waits. */
 export function beginInPlace(world: WorldOf<'restart'>): Next {
   const { primary, timeline } = world;
   return step(world, 'pause', `restarting ${describeInPlace(world)}`, {

@@ -1,4 +1,3 @@
-import { accessCauses, isCuredByRestart } from '../../domain/checks/server-access.js';
 import { isShutOut } from '../../domain/checks/serving.js';
 import { THEN } from '../../domain/operations/operation.js';
 import { isPromotable, memberIn } from '../../domain/operations/spec.js';
@@ -17,6 +16,8 @@ import {
 import { beginHosts, describeRestart, hostsToRestart, restartHosts } from '../restart-hosts.js';
 import { done, failedStart, waitFor } from '../restart-waits.js';
 import { beginInPlace, describeInPlace, inPlace } from './restart-in-place.js';
+import { reported } from '../../domain/problems/members/reports.js';
+import type { Problem } from '../../domain/problems/problem.js';
 
 const ALONE_EFFECT = 'Running statements fail, and new ones wait';
 
@@ -172,15 +173,16 @@ const wouldLose = (world: WorldOf<'restart'>): boolean => world.operation.losses
 const isAlone = (world: WorldOf<'restart'>): boolean => successors(world).length === 0;
 
 /** Why no standby can open a new connection to the primary. Undefined if one can. */
-function whyShutOut(world: WorldOf<'restart'>): string | undefined {
+function whyShutOut(world: WorldOf<'restart'>): Problem | undefined {
   const { unserved } = reportOf(world, world.primary) ?? {};
   const witnesses = world.reports.flatMap(({ name, admission }) =>
     admission?.timeline === world.timeline ? { name, ...admission } : [],
   );
-  const { faulty, exhausted } = accessCauses;
-  const failsLogins = [faulty, exhausted].some(({ text }) => unserved?.startsWith(text));
-  return failsLogins || isShutOut(witnesses) ? unserved : undefined;
+  return reported.is(unserved, 'primary-fails-logins') || isShutOut(witnesses) ? unserved : undefined;
 }
+
+const isCuredByRestart = (why: Problem): boolean =>
+  reported.is(why, 'primary-fails-logins') && why.values.cause === 'lost-memory';
 
 /** Open sessions may be all that still works. So without --force, pgcm ends them only if that is known to help. */
 function goesFirst(world: WorldOf<'restart'>, todo: readonly string[]): boolean {
@@ -200,7 +202,7 @@ function refuseShutOut(world: WorldOf<'restart'>, todo: readonly string[]): Next
     : `See: pgcm status. To restart ${primary} first and in place, run: pgcm restart --force`;
   return end(
     'refused',
-    `after a restart, ${named(standbys)} could not connect again to ${primary}: ${why}. ${advice}. ${ALONE_EFFECT}`,
+    `after a restart, ${named(standbys)} could not connect again to ${primary}: ${why.text}. ${advice}. ${ALONE_EFFECT}`,
   );
 }
 

@@ -30,6 +30,7 @@ import {
 } from './postgres.js';
 import { whileAdvancing } from '../../../src/util/time/advancing.js';
 import type { AccessFailure } from '../../../src/domain/checks/server-access.js';
+import { reported } from '../../../src/domain/problems/members/reports.js';
 
 /** It runs in PostgreSQL. */
 type Query<T> = (server: Postmaster, backend: Backend) => T | Promise<T>;
@@ -326,7 +327,7 @@ export function admissionProbes(login: Login): AdmissionProbes {
     whyClosed: async ({ address, port }, _logsIn, signal) =>
       (await listens(address, port, 1_000, signal))
         ? undefined
-        : { refusal: `port ${port} of ${address} accepts no connection` },
+        : { refusal: reported('admission-port-closed', [], { address, port }) },
     // No simulated fault makes a member compare logins.
     tryLogin: () => Promise.resolve('unknown'),
     admits: async ({ address }, signal) =>

@@ -1,8 +1,9 @@
 import { DatabaseError } from 'pg';
 import { describeError, hasCode } from '../../../domain/errors.js';
 import type { ProbeFinding } from '../../../domain/routing/route-probe.js';
-import { causeOfState, verdictOf } from '../../../domain/checks/server-access.js';
+import { verdictOf } from '../../../domain/checks/server-access.js';
 import { answerOfError } from '../../../util/net/socket-errors.js';
+import { causeOfState } from '../process/error-causes.js';
 
 /** read_only_sql_transaction: the server is a standby. */
 const READ_ONLY = '25006';

@@ -1,4 +1,4 @@
-import { causeOfState } from '../../../domain/checks/server-access.js';
+import { causeOfState } from '../process/error-causes.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { sqlState } from './connection.js';

@@ -2,6 +2,7 @@ import { describeError, hasCode } from '../../../domain/errors.js';
 import { oneLine } from '../../../domain/one-line.js';
 import type { Upstream } from '../../../domain/server.js';
 import type { AdmissionProbes, LoginOutcome, PrimaryRefusal } from '../../../domain/checks/serving.js';
+import { MOST_REFUSAL_LENGTH } from '../../../domain/checks/serving.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { exec } from '../../../util/exec.js';
 import { listens } from '../../../util/net/listens.js';
@@ -11,6 +12,8 @@ import { programOf } from './programs.js';
 import { LARGE_MESSAGE, losesLargePackets } from '../client/large-packets.js';
 import { pingPostmaster } from '../client/login-probes.js';
 import { runWithDeadline, sleep, withLinkedSignal } from '../../../util/time/deadline.js';
+import { reported } from '../../../domain/problems/members/reports.js';
+import { foreign } from '../../../domain/problems/problem.js';
 
 /** The kernel answers for the port, however busy PostgreSQL is. */
 const PORT_TIMEOUT: Milliseconds = 1_000;
@@ -47,7 +50,7 @@ export class PostgresAdmission implements AdmissionProbes {
   ): Promise<PrimaryRefusal | undefined> {
     const { address, port } = member;
     if (!(await listens(address, port, PORT_TIMEOUT, signal)))
-      return { refusal: `port ${port} of ${address} accepts no connection` };
+      return { refusal: reported('admission-port-closed', [], { address, port }) };
     if (!logsIn) return undefined;
     const ended = new AbortController();
     const [error, isLossy] = await Promise.all([
@@ -58,11 +61,14 @@ export class PostgresAdmission implements AdmissionProbes {
     ]);
     if (error === undefined) return undefined;
     if (isLossy)
-      return { refusal: `the network loses large packets to or from ${address}`, losesLargePackets: true };
+      return { refusal: reported('admission-loses-packets', [], { address }), losesLargePackets: true };
     if (!isClosed(error)) return undefined;
     // A rule that only shuts out the members does not keep clients from working.
     if (!isClosed(await this.#login(member, { user: ANY_CLIENT }, signal))) return undefined;
-    return { refusal: oneLine(error.replace(/^psql: error: .*? failed: /, '')).trim() };
+    const text = oneLine(error.replace(/^psql: error: .*? failed: /, ''))
+      .trim()
+      .slice(0, MOST_REFUSAL_LENGTH);
+    return { refusal: reported('admission-rejected', [], { error: foreign(text) }) };
   }
 
   async admits(member: Upstream, signal: AbortSignal): Promise<boolean> {

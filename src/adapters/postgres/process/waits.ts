@@ -1,12 +1,7 @@
 /** Finds out from the process table why PostgreSQL owes an answer. */
 import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import {
-  causeOfError,
-  withState,
-  type AccessCause,
-  type AccessFailure,
-} from '../../../domain/checks/server-access.js';
+import type { AccessCause, AccessFailure } from '../../../domain/checks/server-access.js';
 import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { childrenOf, diskWaitOf, statOf } from '../../../util/effort.js';
@@ -15,6 +10,7 @@ import { runWatched, type Watchdog } from '../../../util/time/deadline.js';
 import { sqlState, type PostgresOptions } from '../client/connection.js';
 import { listProcesses, type ListedProcess } from './process-table.js';
 import { waitsUntitled } from './untitled-waits.js';
+import { causeOfError, causeOfFault, withState } from './error-causes.js';
 
 type Place = Pick<PostgresOptions, 'socketDir' | 'port'>;
 
@@ -108,7 +104,9 @@ export function failureOf(error: unknown, place: Place, backend?: number): Acces
   const detail = describeError(origin);
   if (state !== undefined && origin instanceof Error) {
     const cause = causeOfError(state, origin);
-    return { cause, detail: cause === 'faulty' ? withState(detail, state) : detail };
+    return cause === 'faulty'
+      ? { cause: causeOfFault(state, detail), detail: withState(detail, state) }
+      : { cause, detail };
   }
   // Without a password, the `pg` library gives up before PostgreSQL can refuse.
   return detail.startsWith('SASL: ')

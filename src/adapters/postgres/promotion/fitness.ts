@@ -1,10 +1,12 @@
 import type { Fitness } from '../../../domain/server.js';
 import { settingInMs, type Session } from '../client/connection.js';
 import { LIMIT_NAMES, readControlFile } from '../data/control-file.js';
-import { brokenLines, describeLine, disabledLines } from '../settings/ignored-reloads.js';
+import { brokenLines, disabledLines } from '../settings/ignored-reloads.js';
 import type { ServerOptions } from '../options.js';
 import { HAS_RECOVERY_TARGET } from './promotion-guards.js';
 import { isConfigurationValid } from '../process/start-settings.js';
+import { reported } from '../../../domain/problems/members/reports.js';
+import { foreign, type Problem } from '../../../domain/problems/problem.js';
 
 /** With more WAL left to replay, in bytes, a promotion would take longer than clients wait. */
 const MAX_BACKLOG = 1024 ** 3;
@@ -34,19 +36,15 @@ export async function readFitness(
   if (row === undefined) return { advice };
   const [broken] = await brokenLines(connection);
   if (broken !== undefined)
-    return { advice, unfit: `${describeLine(broken)}, so PostgreSQL ignores reloads` };
+    return { advice, unfit: reported('unfit-broken-line', [], { ...broken, error: foreign(broken.error) }) };
   const unfit = await whyRestart(options, row, isGuarded, signal);
   // A standby that runs is worth more than one that would not start again.
   if (unfit !== undefined)
     return { advice, unfit, needsRestart: await isConfigurationValid(options, signal) };
-  if (row['paused'] === true)
-    return { advice, unfit: 'its replay is paused. To continue: SELECT pg_wal_replay_resume()' };
-  if (row['read_only'] === true)
-    return { advice, unfit: 'it would refuse writes, because default_transaction_read_only is on' };
-  if (row['delayed'] === true) return { advice, unfit: 'recovery_min_apply_delay holds back its replay' };
-  return row['behind'] === true
-    ? { advice, unfit: 'it has more than 1 GB of WAL left to replay' }
-    : { advice };
+  if (row['paused'] === true) return { advice, unfit: reported('unfit-replay-paused', []) };
+  if (row['read_only'] === true) return { advice, unfit: reported('unfit-read-only', []) };
+  if (row['delayed'] === true) return { advice, unfit: reported('unfit-replay-delayed', []) };
+  return row['behind'] === true ? { advice, unfit: reported('unfit-replay-backlog', []) } : { advice };
 }
 
 /** Why this standby cannot be promoted until pgcm has restarted it. */
@@ -55,15 +53,12 @@ async function whyRestart(
   row: Readonly<Record<string, unknown>>,
   isGuarded: boolean,
   signal: AbortSignal,
-): Promise<string | undefined> {
-  if (!isGuarded) return 'pgcm has not started this PostgreSQL';
-  if (row['has_target'] === true) return 'it runs with a recovery target';
+): Promise<Problem | undefined> {
+  if (!isGuarded) return reported('unfit-unguarded', []);
+  if (row['has_target'] === true) return reported('unfit-recovery-target', []);
   // PostgreSQL pauses the replay when it learns that the primary has a higher limit.
   if (row['paused'] !== true) return undefined;
   const { limits } = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
   const name = LIMIT_NAMES.find((one) => Number(row[one]) < limits[one]);
-  return (
-    name &&
-    `its replay has stopped, because ${name} is ${String(row[name])} here and ${limits[name]} on the primary`
-  );
+  return name && reported('unfit-lower-limit', [], { name, own: Number(row[name]), needed: limits[name] });
 }

@@ -6,7 +6,7 @@ import { INSUFFICIENT_PRIVILEGE, textOf, withConnection, type Session } from '..
 import type { ServerOptions } from '../options.js';
 import { missingLibraries, type LibraryPath } from './libraries.js';
 import { tryCollations, tryDictionaries } from './text-files.js';
-import { withState } from '../../../domain/checks/server-access.js';
+import { causeOfFault, withState } from '../process/error-causes.js';
 import { stateOf, trialOf } from './trial.js';
 
 /**
@@ -121,7 +121,7 @@ export class DatabaseTrials {
       if (trial.kind !== 'failed' || state === undefined || NO_PROOF.includes(state)) return undefined;
       const { detail } = (error as Error).cause as { readonly detail?: string };
       const why = [withState(trial.why, state), detail ?? []].flat().join('. ');
-      return [{ part: 'database', member, about: database, why }];
+      return [{ part: 'database', member, about: database, why, cause: causeOfFault(state, trial.why) }];
     }
   }
 }

@@ -6,7 +6,7 @@ import { missingGrants } from '../settings/privileges.js';
 import { DatabaseTrials, FURTHER_LIMIT, listDatabases, SOME } from './databases.js';
 import { missingLibraries, type LibraryPath } from './libraries.js';
 import { tryPromotion } from './promotion.js';
-import { withState } from '../../../domain/checks/server-access.js';
+import { causeOfFault, withState } from '../process/error-causes.js';
 import { stateOf, trialOf } from './trial.js';
 import { spanOf } from '../../../util/time/limits.js';
 
@@ -43,7 +43,8 @@ export class LocalTrials {
       // Other checks report a PostgreSQL that is down or hangs.
       if (trial.kind !== 'failed' || state === undefined) return this.#last;
       const why = withState(trial.why, state);
-      return { failures: [{ part: 'database', member, about: local.database, why }], untried: 0 };
+      const cause = causeOfFault(state, trial.why);
+      return { failures: [{ part: 'database', member, about: local.database, why, cause }], untried: 0 };
     }
     return this.#last;
   }

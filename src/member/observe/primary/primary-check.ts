@@ -199,6 +199,7 @@ function standingOf(report: MemberReport | undefined, timeline: number): Primary
 function causeIn(report: MemberReport | undefined): string {
   const { state = 'gone', problem, unserved } = report ?? {};
   return (
-    problem ?? unserved ?? `its PostgreSQL was ${['primary', 'remains'].includes(state) ? 'gone' : state}`
+    (problem ?? unserved)?.text ??
+    `its PostgreSQL was ${['primary', 'remains'].includes(state) ? 'gone' : state}`
   );
 }

@@ -1,6 +1,6 @@
 import type { Entitlement } from '../../../domain/replication/entitlement.js';
 import type { LocalAnswer } from '../../../domain/replication/local-role.js';
-import { describeKept, type KeptCommits } from '../../../domain/replication/lost-wal.js';
+import { keptProblem, type KeptCommits } from '../../../domain/replication/lost-wal.js';
 import type { MemberWal } from '../../../domain/replication/own-wal.js';
 import type { Server } from '../../../domain/server.js';
 import type { SharedState } from '../../shared.js';
@@ -88,14 +88,14 @@ export class WalWatch {
     const isPromotable = isEligible && !mayLackWal;
     const isUp = local.state === 'standby' || local.recovery === 'waits';
     const isInDoubt = isUp && isUnproven && !isPromotable;
-    const keptCommits = describeKept(kept);
+    const keptCommits = keptProblem(kept);
     return {
       isPromotable,
       mayLackWal,
       isUncompared,
       kept,
       needsCopy: kept !== undefined && (await this.commits.needsCopy(record)),
-      advice: keptCommits ?? (mayLackWal && missesPrimary ? awaited : undefined),
+      advice: keptCommits?.text ?? (mayLackWal && missesPrimary ? awaited : undefined),
       local: { ...figures, keptCommits, isInDoubt, donor: mayLackWal ? donor : undefined },
     };
   }

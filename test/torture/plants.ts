@@ -131,7 +131,7 @@ export const plants: readonly Plant[] = [
     edits: [
       {
         file: 'dist/src/member/act/promotion.js',
-        find: 'const known = await options.seen(signal, request?.handover !== undefined);',
+        find: 'const known = await options.seen(signal, request !== undefined);',
         replace: 'const known = [];',
       },
     ],

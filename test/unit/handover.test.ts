@@ -150,7 +150,7 @@ describe('the primary in a planned switchover', () => {
     assert.deepEqual(dueWith({}), move);
     for (const change of [
       { isClaimed: false },
-      ...[undefined, { ...move, to: 'pg03' }, { ...move, handover: undefined }].map((one) => ({ move: one })),
+      ...[undefined, { ...move, to: 'pg03' }].map((one) => ({ move: one })),
       ...[undefined, record, { ...trusted, primary: 'pg03' }].map((one) => ({ trusted: one })),
     ])
       assert.equal(dueWith(change), undefined);

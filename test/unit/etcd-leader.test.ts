@@ -59,7 +59,7 @@ describe('moving the leader of etcd', () => {
       ...{ chooseEtcdMember: () => Promise.resolve(), log },
       moveLeader: () => {
         if (failures.length === 1) stop.abort();
-        return Promise.reject(failures.shift());
+        return Promise.reject(failures.shift() ?? new Error());
       },
     });
     while (!stop.signal.aborted) await leader.look(stop.signal);

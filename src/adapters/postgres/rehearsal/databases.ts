@@ -6,7 +6,7 @@ import { INSUFFICIENT_PRIVILEGE, textOf, withConnection, type Session } from '..
 import type { ServerOptions } from '../options.js';
 import { missingLibraries, type LibraryPath } from './libraries.js';
 import { tryCollations, tryDictionaries, type Lack } from './text-files.js';
-import { withState } from '../../../domain/checks/server-access.js';
+import { withState } from '../process/error-causes.js';
 import { stateOf, trialOf } from './trial.js';
 
 /**

@@ -6,7 +6,7 @@ import { missingGrants } from '../settings/privileges.js';
 import { DatabaseTrials, FURTHER_LIMIT, listDatabases, SOME } from './databases.js';
 import { missingLibraries, type LibraryPath } from './libraries.js';
 import { tryPromotion } from './promotion.js';
-import { withState } from '../../../domain/checks/server-access.js';
+import { withState } from '../process/error-causes.js';
 import { stateOf, trialOf } from './trial.js';
 import { spanOf } from '../../../util/time/limits.js';
 

@@ -47,7 +47,7 @@ function operationNote(operation: Operation): Finding {
 function stuckFinding(operation: Operation, reports: Coordination['reports']): Finding | undefined {
   const awaited = stuckOn(operation);
   if (awaited === undefined) return undefined;
-  const waitsFor = operation.waitsFor === '' ? undefined : uncoded(operation.waitsFor);
+  const waitsFor = operation.waitsFor === '' ? undefined : (operation.wait ?? uncoded(operation.waitsFor));
   const values = { id: operation.id, by: operation.by, title: titleOf(operation), waitsFor };
   const down = awaited.find((name) => !reports.some((one) => one.name === name));
   return down === undefined

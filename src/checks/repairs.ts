@@ -1,7 +1,7 @@
 import type { Finding } from '../domain/checks/finding.js';
 import { isDueToPlannedWork, type HealthVerdict } from '../domain/checks/verdict.js';
 import type { MemberReport } from '../domain/cluster/coordination.js';
-import { parseCopyText } from '../domain/cluster/doing.js';
+import { copyProgressOf } from '../domain/cluster/doing.js';
 
 /** Nobody can connect to a PostgreSQL that pgcm has stopped. The advice of these kinds would blame the network. */
 const OF_RUNNING_SERVER: readonly string[] = ['clients-shut-out', 'replication-shut-out', 'database-shut'];
@@ -29,9 +29,9 @@ export function duringRepairs(all: readonly Finding[], reports: readonly MemberR
 }
 
 /** What a member does, with its progress. */
-export function doingText({ doing, progress, step }: MemberReport): string {
+export function doingText({ doing, activity, progress, step }: MemberReport): string {
   if (step === undefined) return progress === undefined ? doing : `${doing} (${progress})`;
-  const isRepeated = parseCopyText(doing) !== undefined || step.text.startsWith(doing);
+  const isRepeated = copyProgressOf({ activity }) !== undefined || step.text.startsWith(doing);
   return isRepeated ? step.text : `${doing} (${step.text})`;
 }
 

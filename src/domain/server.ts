@@ -7,6 +7,7 @@ import type { WalTail } from './replication/entitlement.js';
 import type { ReplayBlocker, StandbyTransaction } from './replication/replay-blockers.js';
 import type { TimelineSwitch } from './replication/wal-position.js';
 import type { ServerProcess } from './checks/server-access.js';
+import type { Problem } from './problems/problem.js';
 
 /** A running PostgreSQL server on another host, from which this member copies data or streams WAL. */
 export interface Upstream extends Located {
@@ -114,7 +115,7 @@ export interface ProgramState {
 
 export interface Fitness extends ProgramState {
   /** Why this standby could not take over now, or only after a long time. */
-  readonly unfit?: string | undefined;
+  readonly unfit?: Problem | undefined;
   /** True if a restart by pgcm removes the reason in `unfit`. */
   readonly needsRestart?: boolean;
   /** Something that an administrator should correct. */

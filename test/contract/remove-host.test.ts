@@ -28,6 +28,7 @@ import {
 import { proxyOf } from '../fakes/proxies.js';
 import { eventually } from '../support/eventually.js';
 import { running } from './etcd-samples.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
 
 const refused = (work: Promise<unknown>, why: RegExp): Promise<void> =>
   assert.rejects(work, (error) => hasCode(error, 'refused') && why.test(error.message));
@@ -217,7 +218,7 @@ for (const isExternalEtcd of [false, true]) {
     it('warns that a member has the only copy of commits', async () => {
       const place = { address: parseAddress('10.0.0.77'), port: 5432, api: '10.0.0.77:8080' };
       await members.list(
-        { name: 'pg77', host: 'id77', ...place, keptCommits: 'pg77 has 3 commits' },
+        { name: 'pg77', host: 'id77', ...place, keptCommits: uncoded('pg77 has 3 commits') },
         forever,
       );
       const warnings: string[] = [];

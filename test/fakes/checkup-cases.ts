@@ -1,5 +1,6 @@
 import { statusFindings, switchoverFindings } from '../../src/checks/findings/all.js';
 import type { Facts } from '../../src/checks/observe.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
 import type { Checkup, ConfigError, IdAge, ServerCheckup } from '../../src/domain/checks/checkup.js';
 import type { Topology } from '../../src/domain/cluster/topology.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
@@ -362,10 +363,10 @@ export const cases: readonly (readonly [string, Change, string, Weight, Weight, 
     'forbids',
   ],
   ['an outdated report', reports('pg03', { state: 'stopped' }), 'outdated-report', 'forbids', 'notice'],
-  ['an unfit synchronous standby', reports('pg02', { unfit: 'it is odd' }), 'unfit', 'forbids', 'forbids'],
+  ['an unfit synchronous standby', reports('pg02', { unfit: uncoded('it is odd') }), 'unfit', 'forbids', 'forbids'],
   [
     'another unfit standby',
-    reports('pg03', { unfit: 'it is odd' }),
+    reports('pg03', { unfit: uncoded('it is odd') }),
     'unfit',
     'notice',
     'notice',
@@ -373,28 +374,28 @@ export const cases: readonly (readonly [string, Change, string, Weight, Weight, 
   ],
   [
     'a PostgreSQL that does not start',
-    all(down('pg03'), reports('pg03', { state: 'stopped', problem: 'FATAL: no' })),
+    all(down('pg03'), reports('pg03', { state: 'stopped', problem: uncoded('FATAL: no') })),
     'postgres-error',
     'forbids',
     'notice',
   ],
   [
     'commits that the primary lacks',
-    reports('pg03', { keptCommits: 'pg03 has 3 commits' }),
+    reports('pg03', { keptCommits: uncoded('pg03 has 3 commits') }),
     'missing-commits',
     'forbids',
     'notice',
   ],
   [
     'a stopped copy',
-    reports('pg03', { streams: false, stoppedCopy: 'base/5/9' }),
+    reports('pg03', { streams: false, stoppedCopy: uncoded('base/5/9') }),
     'copy-stopped',
     'forbids',
     'notice',
   ],
   [
     'a stopped copy on a member that streams',
-    reports('pg03', { stoppedCopy: 'base/5/9' }),
+    reports('pg03', { stoppedCopy: uncoded('base/5/9') }),
     'copy-stopped',
     'notice',
     'notice',

@@ -26,6 +26,7 @@ import {
 import { storedOperation } from '../support/operations.js';
 import { describeFinding, type Finding } from '../../src/domain/checks/finding.js';
 import { withResult } from '../../src/operations/phases.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
 
 interface Member {
   readonly name: string;
@@ -59,7 +60,7 @@ export class SimulatedCluster {
   /** These members wait for a restart because of an earlier change, or an update. */
   readonly unrelated = new Map<string, Partial<Answer>>();
   /** What the primary reports until it has restarted. Meanwhile no standby can connect to it. */
-  unserved: string | undefined;
+  unserved: MemberReport['unserved'];
   /** Why the clients cannot be paused for a restart in place. */
   pauseProblem = '';
   /** The primary does not start with this setting. */
@@ -266,7 +267,7 @@ export class SimulatedCluster {
           answer,
           readers,
           unserved,
-          problem: this.#cannotStart(name) ? 'it exits' : undefined,
+          problem: this.#cannotStart(name) ? uncoded('it exits') : undefined,
           streams: state === 'standby',
           obeys: true,
         } as MemberReport;

@@ -10,6 +10,7 @@ import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { load as loadGiven } from '../support/config.js';
 import type { Facts } from '../../src/checks/observe.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
 
 describe('the option cluster', () => {
   const load = (flags: Partial<Record<OptionName, string>>, toml = ''): Promise<Loaded> =>
@@ -108,11 +109,11 @@ describe('the summary of a cluster', () => {
   });
 
   it('names what prevents a failover, and the proxies in trouble', () => {
-    const unfit = [reportOf('pg01'), { ...reportOf('pg02'), unfit: 'a full disk' }];
+    const unfit = [reportOf('pg01'), { ...reportOf('pg02'), unfit: uncoded('a full disk') }];
     assert.equal(problems({ reports: unfit }), 'no standby could take over');
     const failed = [reportOf('pg01'), { ...reportOf('pg02'), rehearsal: { failures: 1, unreached: [] } }];
     assert.match(problems({ reports: failed }), /^these standbys have failed the rehearsal.*: pg02$/);
-    const unserved = [{ ...reportOf('pg01'), unserved: 'its disk hangs' }, reportOf('pg02')];
+    const unserved = [{ ...reportOf('pg01'), unserved: uncoded('its disk hangs') }, reportOf('pg02')];
     assert.equal(problems({ reports: unserved }), 'pg01: its disk hangs');
     assert.match(problems({ maintenance: true }), /^maintenance mode is on/);
     assert.match(

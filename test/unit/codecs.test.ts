@@ -49,6 +49,8 @@ const notSent = [
   // The client finds this in the message.
   /^healthCheck\.parts\.\d\.isStopped$/,
   /^(switchoverReport\.findings|operationRecord\.losses)\.\d\.(isRunning|publicText|circumstance\..*)$/,
+  // A reader chooses the advice. Without a key, nothing is hidden.
+  /^(listedMember|memberReport)\..*\.(wayOut|publicText)$/,
   // Only the publisher on the same host reads these.
   /^inspect\.manager\.topology\.(data|replacedWithin|silenceTimeout)$/,
   /^inspect\.manager\.topology\.members\.\d\.(lag|replayLag|draining|closed|suspectsHang)$/,

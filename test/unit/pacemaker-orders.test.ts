@@ -14,6 +14,7 @@ import { untilAborted } from '../../src/util/time/deadline.js';
 import { walParts } from '../fakes/own-wal.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
+import { uncoded } from '../../src/domain/problems/problem.js';
 
 export const needsRealTime = 'the orders of the resource agent come through a real socket';
 
@@ -140,7 +141,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
   it('logins that fail make the monitor fail only once a successor has proved to be better', async () => {
     report({});
     for (const kind of ['stays', 'suspected', 'proven'] as const) {
-      logins.fault = { kind, text: 'a bad file', since: 0 };
+      logins.fault = { kind, failure: { cause: 'faulty' }, problem: uncoded('a bad file'), since: 0 };
       assert.match(await ask('monitor'), kind === 'proven' ? /^9\na bad file/ : /^8\n/);
     }
   });

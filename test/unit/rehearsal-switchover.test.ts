@@ -13,8 +13,7 @@ import { leftovers, never, nothing, sigint } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { assertFound } from '../support/found.js';
 import { useVirtualTime } from '../support/virtual-time.js';
-import { describeWeighed, type Finding } from '../../src/domain/checks/finding.js';
-import { foreign } from '../../src/domain/problems/problem.js';
+import type { Finding } from '../../src/domain/checks/finding.js';
 
 useVirtualTime({ limit: 60_000 });
 

@@ -6,7 +6,7 @@ import { slotFindings } from '../slots.js';
 import { asNotice, type Finding } from '../../domain/checks/finding.js';
 import { checkups } from '../../domain/problems/findings/checkups.js';
 import { configuration } from '../../domain/problems/findings/settings.js';
-import { foreign, uncoded } from '../../domain/problems/problem.js';
+import { foreign } from '../../domain/problems/problem.js';
 
 /** Judges the checkup and the report of each member. */
 export function checkupFindings(facts: Facts): readonly Finding[] {
@@ -27,7 +27,7 @@ export function checkupFindings(facts: Facts): readonly Finding[] {
 function* unfit({ name }: NodeFacts, facts: Facts): Generator<Finding> {
   const why = reportOf(facts, name)?.unfit;
   if (why === undefined || primaryNode(facts)?.name === name) return;
-  yield checkups('could-not-take-over', name, { why: uncoded(why) });
+  yield checkups('could-not-take-over', name, { why });
 }
 
 function* readOnlyStandby(node: NodeFacts, facts: Facts): Generator<Finding> {

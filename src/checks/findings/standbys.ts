@@ -138,7 +138,7 @@ function unfitness(name: string, facts: Facts): Problems {
   const node = facts.nodes.find((one) => one.name === name);
   const errors = (node && checkupOf(node)?.server?.configErrors) ?? [];
   const unfit = reportOf(facts, name)?.unfit;
-  if (unfit !== undefined) return [targetFinding('target-unfit', name, { why: uncoded(unfit) })];
+  if (unfit !== undefined) return [targetFinding('target-unfit', name, { why: unfit })];
   return errors.some(({ prevents }) => prevents === 'reload')
     ? [targetFinding('target-ignores-reloads', name)]
     : [];

@@ -12,7 +12,7 @@ import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { refusing } from './commands.js';
 import { memberNotices } from '../../daemons/supervise/recovery.js';
 import { requireRoot } from '../setup/setup.js';
-import { describeAccess } from '../../domain/checks/server-access.js';
+import { describeAccess } from '../../domain/problems/members/access.js';
 
 export const run: Command<'salvage'> = ({ config, log, signal, stdout, stderr }) =>
   refusing(stderr, async () => {

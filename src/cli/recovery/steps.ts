@@ -113,7 +113,7 @@ export function finishingSteps(
     if (reading.kind !== 'record' || reading.record.timeline <= recordIn(planned()).highest) {
       const own = reports.find((one) => one.name === name);
       progress = own?.progress;
-      if (own?.problem !== undefined) report(own.problem);
+      if (own?.problem !== undefined) report(own.problem.text);
       return false;
     }
     const route = await routeStore(etcd, config, log).read(signal);

@@ -21,7 +21,7 @@ import { FollowerFiles } from '../../operations/follower/files.js';
 import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
 import { removeConfig } from '../../adapters/pgbackrest/pgbackrest-config.js';
 import { statePath } from '../../util/files/state-paths.js';
-import { describeKept, farewellWarning } from '../../domain/replication/lost-wal.js';
+import { keptProblem, farewellWarning } from '../../domain/replication/lost-wal.js';
 import { keptCommitsFile } from '../../operations/recovery/own-wal.js';
 
 export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
@@ -29,8 +29,8 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   const system = new System(signal);
   if (await isFollower(system)) return leaveFollower(system, config['dry-run'], stdout);
   const name = await joinedName(system, memberName(config));
-  const kept = describeKept(await keptCommitsFile({ stateDirectory: places.state, member: name }).read());
-  if (kept !== undefined) stdout.write(`${farewellWarning(kept)}\n\n`);
+  const kept = keptProblem(await keptCommitsFile({ stateDirectory: places.state, member: name }).read());
+  if (kept !== undefined) stdout.write(`${farewellWarning(kept.text)}\n\n`);
   const etcd = await openEtcd(config, silentLog);
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
   const data = config['postgres-data-dir'];
@@ -68,7 +68,7 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
     ? ''
     : data === ''
       ? revoke
-      : ` The data of ${name} is still in ${data}. It gets no more changes, and nothing starts it. ${kept === undefined ? 'Delete it, or join again.' : farewellWarning(kept)}`;
+      : ` The data of ${name} is still in ${data}. It gets no more changes, and nothing starts it. ${kept === undefined ? 'Delete it, or join again.' : farewellWarning(kept.text)}`;
   stdout.write(`\n${name} no longer belongs to the cluster.${rest}\n`);
   return 0;
 };

@@ -18,7 +18,7 @@ import { verdict } from './verdict.js';
 import { isDueToPlannedWork, isWell, type JudgedFinding } from '../../domain/checks/verdict.js';
 import { rowOf } from '../../domain/checks/finding-kinds.js';
 import { causesOf, seemsLost } from '../../domain/checks/causes.js';
-import { isIdleText } from '../../domain/cluster/doing.js';
+import { IDLE_PRIMARY, IDLE_STANDBY } from '../../domain/cluster/doing.js';
 import { busyWith } from '../../checks/repairs.js';
 
 export interface Layout {
@@ -97,7 +97,11 @@ function doingLines(status: ClusterStatus, verbose: boolean): readonly Line[] {
   const shown = status.doing.filter(
     ({ member, text }) =>
       verbose ||
-      !(isIdleText(text) || seemsLost(member, status.findings) || (isWell(status) && isAtRest(member))),
+      !(
+        [IDLE_PRIMARY, IDLE_STANDBY].includes(text) ||
+        seemsLost(member, status.findings) ||
+        (isWell(status) && isAtRest(member))
+      ),
   );
   if (shown.length === 0) return [];
   return [

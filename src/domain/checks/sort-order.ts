@@ -1,4 +1,5 @@
 import { memberIn, withMember, type Spec } from '../operations/spec.js';
+import { describeBarred } from '../problems/members/reports.js';
 
 /** The libraries that PostgreSQL uses to sort text. An index that one version has built can be wrong for another. */
 export const sortLibraries = ['glibc', 'icu'] as const;
@@ -70,8 +71,7 @@ export function whyBarred(
 ): string | undefined {
   if (sortOrder === undefined || difference === undefined) return undefined;
   if (memberIn(spec, member).mayDifferFrom === describeVersions(sortOrder)) return undefined;
-  const advice = `Read "Sort order" in docs/updates.md. To allow its promotion, run: pgcm member set ${member} sort-order=any`;
-  return `it sorts text with ${difference}, so its indexes could give wrong answers. ${advice}`;
+  return describeBarred(member, difference);
 }
 
 /**

@@ -435,7 +435,7 @@ export class AgentOrders implements Director {
       }
       const { waitingSince, fault } = this.#parts?.logins ?? {};
       if (fault?.kind === 'proven' && report.state === 'primary')
-        return { status: OCF.failedPrimary, text: fault.text };
+        return { status: OCF.failedPrimary, text: fault.problem.text };
       if (waitingSince !== undefined && monotonic() - waitingSince > 1_000 * limit) {
         return { status: OCF.error, text: `PostgreSQL has not answered a new connection for ${limit} s` };
       }

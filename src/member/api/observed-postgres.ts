@@ -1,6 +1,5 @@
 import type { PostgresInspection } from '../../domain/checks/inspection.js';
 import {
-  describeAccess,
   isUnexplainedWait,
   verdictOf,
   type AccessFailure,
@@ -9,6 +8,7 @@ import {
 import type { Postgres, PostgresState } from '../../domain/postgres.js';
 import type { LocalRoles, LoginProbes } from '../../domain/replication/local-role.js';
 import type { Server } from '../../domain/server.js';
+import { describeAccess } from '../../domain/problems/members/access.js';
 
 export interface AccessEvidence {
   readonly server: Pick<Server, 'process' | 'writtenTimeline'>;

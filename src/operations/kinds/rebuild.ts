@@ -22,7 +22,7 @@ export const rebuild: Planner<'rebuild'> = {
     if (!world.operation.isDryRun) return step(world, 'spare', '', { spared: member });
     const { usesBackup, discardsData } = world.operation;
     const commits = reportOf(world, member)?.keptCommits;
-    const loss = { kept: commits === undefined ? undefined : uncoded(commits), discardsData };
+    const loss = { kept: commits, discardsData };
     const values = { ...loss, usesBackup, source: world.primary, effect: effectOfStop(world, member) };
     return end('done', ended('rebuild-would-copy', member, values));
   },
@@ -53,7 +53,7 @@ export const rebuild: Planner<'rebuild'> = {
     const { state, problem } = reportOf(world, spared) ?? {};
     // At first, the report may still say why the old data failed.
     if (state === 'stopped' && problem !== undefined && world.waited > FIRST_START)
-      return end('stopped', ended('rebuilt-does-not-start', spared, { why: uncoded(problem) }));
+      return end('stopped', ended('rebuilt-does-not-start', spared, { why: problem }));
     return waitAtMost(world, RETURN_LIMIT, until('until-streaming', spared), [spared]);
   },
 };
@@ -70,7 +70,7 @@ function whyNot(world: WorldOf<'rebuild'>, member: string): Next | undefined {
     return end('refused', ended('needed-member-in-maintenance', member));
   if (report === undefined) return end('refused', ended('rebuild-member-absent', member));
   if (report.keptCommits !== undefined && !world.operation.discardsData)
-    return end('refused', ended('rebuild-loses-commits', member, { kept: uncoded(report.keptCommits) }));
+    return end('refused', ended('rebuild-loses-commits', member, { kept: report.keptCommits }));
   if (report.state !== 'foreign') return undefined;
   return end('refused', ended('rebuild-of-foreign-data', member, { why: uncoded(report.doing) }));
 }

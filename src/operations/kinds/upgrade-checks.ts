@@ -142,7 +142,7 @@ function clusterObstacles(world: WorldOf<'upgrade'>): readonly string[] {
     if (memberIn(spec, name).maintenance) return `it is in maintenance. Run: pgcm maintenance off ${name}`;
     if (report === undefined) return `pgcm supervise is down there. Start it, or run: pgcm remove ${name}`;
     if (!streams(world, name)) return 'it does not stream. See: pgcm status';
-    return report.unfit !== undefined && `${report.unfit}. See: pgcm status`;
+    return report.unfit !== undefined && `${report.unfit.text}. See: pgcm status`;
   };
   return [
     !standbys.some((name) => isPromotable(spec, name)) &&

@@ -136,7 +136,7 @@ export const endings: Pick<Planner<'upgrade'>, 'vouch' | 'return' | 'copy' | 're
 
   return(world) {
     const { primary, record, spec } = world;
-    const problem = reportOf(world, world.lastPrimary)?.problem;
+    const problem = reportOf(world, world.lastPrimary)?.problem?.text;
     if (primary === '' || record?.system !== spec.upgraded?.former.system)
       return waitAtMost(
         world,

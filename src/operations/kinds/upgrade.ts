@@ -86,7 +86,7 @@ export const upgrade: Planner<'upgrade'> = {
     const isUnused = record.timeline === 1 && reportOf(world, spec.upgraded.reserve) !== undefined;
     if (!isUnused || !(haveFailed || stoodStill(world) > START_LIMIT))
       return waitAtMost(world, LONG, `PostgreSQL ${spec.upgraded.to} has started`);
-    const why = reportOf(world, operation.from)?.problem ?? 'it took too long';
+    const why = reportOf(world, operation.from)?.problem?.text ?? 'it took too long';
     const failure = `PostgreSQL ${spec.upgraded.to} did not start: ${why}. The other members copy the data of ${spec.upgraded.reserve}. Afterwards, run: pgcm upgrade --finish`;
     return returnToReserve(world, 'undo', { failure, orders: orders(world, 'confirm', world.members) });
   },

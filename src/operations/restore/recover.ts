@@ -41,6 +41,7 @@ import {
   lastReplayedCommitTime,
   lastReplayedRecord,
 } from '../../adapters/postgres/output/replay-log.js';
+import { COPYING_BACKUP } from '../../domain/cluster/doing.js';
 
 export interface RestoreRecovery {
   readonly options: ServerOptions;
@@ -213,7 +214,7 @@ export async function copyFiles(
   // The old files have most of the room already, so the disks are only watched.
   if (reuse !== undefined) await room.require(needs.map(([folder]) => [folder, 0]));
   const places = [...folders].map(([part, folder]) => `--tablespace-map=${basename(part)}=${folder}`);
-  const onAmount = (amount?: Amount): void => onProgress('copying the backup', amount);
+  const onAmount = (amount?: Amount): void => onProgress(COPYING_BACKUP, amount);
   onAmount();
   await tool.restore(backup.label, { data, places, isDelta: reuse !== undefined }, onAmount, signal);
   await moveTree(join(data, 'postgresql.auto.conf'), join(data, SAVED_SETTINGS));

@@ -58,7 +58,7 @@ export async function removeHost(
       address = '',
       keptCommits,
     } = roster.members.find((one) => one.name === name) ?? {};
-    if (keptCommits !== undefined) warn?.(farewellWarning(keptCommits));
+    if (keptCommits !== undefined) warn?.(farewellWarning(keptCommits.text));
     await store.remove({ kind: 'database', name, identity, address }, signal);
     await new EtcdLoginStore(etcd).remove({ kind: 'database', identity: name }, signal);
   }

@@ -109,8 +109,8 @@ export async function waitForCopy(
     if (own?.streams === true) return true;
     stopped =
       own?.keptCommits === undefined
-        ? own?.stoppedCopy
-        : `${own.keptCommits}. ${adviceForKept(member)}. Then repeat pgcm join`;
+        ? own?.stoppedCopy?.text
+        : `${own.keptCommits.text}. ${adviceForKept(member)}. Then repeat pgcm join`;
     return stopped !== undefined;
   };
   // The member itself ends a copy that stands still, and begins another.

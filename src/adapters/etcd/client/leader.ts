@@ -2,6 +2,7 @@ import { isIP } from 'node:net';
 import { ClusterClient, KVClient, MaintenanceClient } from 'etcd3/lib/rpc.js';
 import { isDenied, MemberFailure } from './failure.js';
 import type { Limits, EtcdConnection } from './member.js';
+import { describeError, PgcmError } from '../../../domain/errors.js';
 
 /**
  * Checks that this etcd member answers. This works even if etcd has no leader.
@@ -99,7 +100,7 @@ export interface LeaderWish {
 /**
  * If `member` is the etcd leader, transfers leadership to another member.
  * @returns the name of the new leader, or undefined if `member` was not the leader or no other member can take over
- * @throws MemberFailure also if the etcd user may not move the leader
+ * @throws PgcmError `forbidden` if the etcd user may not move the leader, or MemberFailure
  */
 export async function moveLeader(
   member: EtcdConnection,
@@ -109,7 +110,7 @@ export async function moveLeader(
 ): Promise<string | undefined> {
   const caller = member.within(limits);
   const maintenance = new MaintenanceClient(caller);
-  const { header, leader } = await maintenance.status();
+  const { header, leader } = await maintenance.status().catch(rethrow);
   if (leader !== header.member_id) return undefined;
   const { members } = await new ClusterClient(caller).memberList({});
   const isBetter = ({ clientURLs }: (typeof members)[number]): boolean => {
@@ -130,9 +131,13 @@ export async function moveLeader(
       await maintenance.moveLeader({ targetID: ID });
       return name;
     } catch (error) {
-      if (!(error instanceof MemberFailure) || isDenied(error)) throw error;
+      if (!(error instanceof MemberFailure) || isDenied(error)) rethrow(error);
       // This candidate has just gone down, or cannot be the leader yet. Try the next one.
     }
   }
   return undefined;
+}
+
+function rethrow(error: unknown): never {
+  throw isDenied(error) ? new PgcmError('forbidden', describeError(error)) : error;
 }

@@ -39,7 +39,7 @@ const requests: Partial<Record<OptionName, (config: Config) => Promise<unknown>>
     const options = postgresOptions(config, undefined);
     return withConnection(options, options.timeout, never, (connection) => connection.query('SELECT 1'));
   },
-  'pgbouncer-timeout': (config) => new PgBouncer(pooledConsole(config)).poolReader.countServers(never),
+  'pgbouncer-timeout': (config) => new PgBouncer(pooledConsole(config)).poolReader.read(never),
   'patroni-timeout': async (config) => (await createManager('patroni', { config, log })).look(never),
 };
 

@@ -8,6 +8,7 @@ const programs: Readonly<Record<string, readonly string[]>> = {
   oxfmt: ['node_modules/oxfmt/bin/oxfmt', '--check'],
   imports: ['scripts/test/imports.mjs'],
   deletions: ['scripts/test/deletions.mjs'],
+  sentences: ['scripts/test/sentences.mjs'],
   'manager names': ['scripts/test/manager-names.mjs'],
 };
 

@@ -17,11 +17,6 @@ export class PgBouncerPools implements PoolReader {
     this.#adminDatabase = adminDatabase;
   }
 
-  async countServers(signal: AbortSignal): Promise<number> {
-    const rows = await this.#console.ask('SHOW LISTS', signal);
-    return Number(rows.find((row) => row['list'] === 'used_servers')?.['items']);
-  }
-
   async read(signal: AbortSignal): ReturnType<PoolReader['read']> {
     const config = await this.#overrides.read(signal);
     const valueOf = (name: string): number => Number(config.usual.get(name));

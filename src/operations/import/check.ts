@@ -49,7 +49,7 @@ export async function checkImport(task: ImportTask, state: ImportState | undefin
         ]
       : []),
   ];
-  obstacles.push(...(await proxyObstacles(task, databases)).map((text) => ({ text })), ...fatal);
+  obstacles.push(...(await proxyObstacles(task)).map((text) => ({ text })), ...fatal);
   if (fatal.length > 0) return found;
   const servers = await checkServers(task, databases, isImporting(state));
   obstacles.push(...servers.obstacles);

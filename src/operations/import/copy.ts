@@ -150,7 +150,7 @@ async function copyAll(
   const follow = async (): Promise<boolean> =>
     (await store.proxies(signal)).every((proxy) => (proxy.route?.revision ?? 0n) >= route);
   const problems = (await until(follow, { what, every: 200, limit: PROXIES_LIMIT }, signal))
-    ? await proxyObstacles(task, names)
+    ? await proxyObstacles(task)
     : ['not every proxy sends clients to the source. See: pgcm status'];
   await sleep(Math.max(0, rolesChanged + NEW_ROLES - monotonic()), signal);
   const copied = [`the cluster has ${some(names)}, and follows the source`, ...describeDropped(dropped)].join(

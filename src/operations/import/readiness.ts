@@ -43,7 +43,7 @@ export class Readiness {
     const { operation, cluster, say } = task;
     const problems = [
       ...(needsWayBack ? await wayBackObstacles(task, this.#databases) : []).map(describeProblem),
-      ...(await proxyObstacles(task, this.#databases)),
+      ...(await proxyObstacles(task)),
     ];
     for (const flow of flows) {
       const { database, from } = flow;

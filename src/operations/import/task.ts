@@ -67,17 +67,12 @@ export function beginPause(
   };
 }
 
-export async function proxyObstacles(
-  { store, signal }: ImportTask,
-  _databases: readonly string[],
-): Promise<readonly string[]> {
+export async function proxyObstacles({ store, signal }: ImportTask): Promise<readonly string[]> {
   const proxies = await store.proxies(signal);
   if (proxies.length === 0) return ['no pgcm proxy runs. Start one'];
-  return proxies.flatMap(({ host, importError }) => {
-    const isOld = importError === undefined;
-    const why = isOld ? 'it is too old. Upgrade it' : importError;
-    return why === '' ? [] : `pgcm proxy on ${host} cannot follow an import: ${why}`;
-  });
+  return proxies.flatMap(({ host, importError = '' }) =>
+    importError === '' ? [] : `pgcm proxy on ${host} cannot follow an import: ${importError}`,
+  );
 }
 
 /** Repeats work that was interrupted. Work that has lasted for long before that has a new claim to patience. */

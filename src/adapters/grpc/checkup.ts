@@ -146,17 +146,13 @@ export const checkupMessage: z.ZodType<Checkup> = object({
 
 const relations = optional(object({ names: many(text), count: integer }));
 
-export const unloggedTablesResponse: z.ZodType<UnloggedTables> = sparse(
-  object({
-    names: many(text),
-    count: integer,
-    skipped: many(text),
-    sequences: relations,
-    unvacuumed: relations,
-  }),
-  'sequences',
-  'unvacuumed',
-);
+export const unloggedTablesResponse: z.ZodType<UnloggedTables> = sparse({
+  names: many(text),
+  count: integer,
+  skipped: many(text),
+  sequences: relations,
+  unvacuumed: relations,
+});
 
 export const rehearseRequest = object({ max_age_ms: integer });
 

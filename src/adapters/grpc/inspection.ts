@@ -67,17 +67,14 @@ const managerMessage = object({
   primaries: many(name),
   no_primary: text,
   members: many(
-    sparse(
-      object({
-        name: name.min(1),
-        role: z.enum(['primary', 'standby', 'stopped', 'unknown']),
-        sync_state: z.enum(['sync', 'potential', 'async', 'unknown']),
-        online: z.boolean(),
-        unclean: z.boolean(),
-        barred: optionalText,
-      }),
-      'barred',
-    ),
+    sparse({
+      name: name.min(1),
+      role: z.enum(['primary', 'standby', 'stopped', 'unknown']),
+      sync_state: z.enum(['sync', 'potential', 'async', 'unknown']),
+      online: z.boolean(),
+      unclean: z.boolean(),
+      barred: optionalText,
+    }),
   ),
   obstacles: many(obstacle),
   moves: many(name),
@@ -132,7 +129,7 @@ function primaryOf(primaries: readonly string[], why: string): PrimaryFinding {
   return second === undefined ? { kind: 'one', name: first } : { kind: 'several', names: primaries };
 }
 
-const postgres = object({
+const postgres = sparse({
   system_identifier: z.string().regex(/^\d{1,20}$/),
   in_recovery: z.boolean(),
   timeline: z.number().int().min(0),
@@ -173,22 +170,24 @@ const members = z.codec(many(name), z.custom<readonly string[] | undefined>(), {
   encode: (value) => value ?? [],
 });
 
-const inspectMessage = object({
-  node: name,
-  proxy: name,
-  manager: optional(manager),
-  postgres: optional(sparse(postgres, 'withoutRole', 'accessCause', 'writtenLately')),
-  bouncers: many(
-    object({
-      name,
-      error: text,
-      session_pooled: many(name),
-      query_wait_timeout_ms: optionalInteger,
-    }),
-  ),
-  problems: many(text),
-  members,
-  checkup: optional(checkupMessage),
-});
-
-export const inspectResponse: z.ZodType<NodeInspection> = sparse(inspectMessage, 'members', 'checkup');
+export const inspectResponse: z.ZodType<NodeInspection> = sparse(
+  {
+    node: name,
+    proxy: name,
+    manager: optional(manager),
+    postgres: optional(postgres),
+    bouncers: many(
+      object({
+        name,
+        error: text,
+        session_pooled: many(name),
+        query_wait_timeout_ms: optionalInteger,
+      }),
+    ),
+    problems: many(text),
+    members,
+    checkup: optional(checkupMessage),
+  },
+  'manager',
+  'postgres',
+);

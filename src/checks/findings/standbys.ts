@@ -89,14 +89,12 @@ function targetFindings(
 /** The first problem of the candidate, with the codes and the texts of all. */
 function problemOf({ name, problems: all }: Candidate): readonly Finding[] {
   const reasons = all.map(({ code }) => code);
-  return all
-    .slice(0, 1)
-    .map((first) =>
-      withTextOf(addition('target-has-problems', name, { all }), {
-        ...first,
-        values: { ...first.values, reasons },
-      }),
-    );
+  return all.slice(0, 1).map((first) =>
+    withTextOf(addition('target-has-problems', name, { all }), {
+      ...first,
+      values: { ...first.values, reasons },
+    }),
+  );
 }
 
 /** All members except the primary, as the primary's node sees them. Members with the fewest problems come first. */

@@ -29,7 +29,7 @@ import { certificateEnd } from '../../adapters/etcd/stores/hosts/host-reports.js
 import { isWell } from '../../domain/checks/verdict.js';
 
 const member = sparse(
-  object({
+  {
     name: text(256, 'The name of the member in the cluster manager.'),
     address: text(64, 'The address at which clients reach this member. Empty if not known.'),
     api: text(256, 'host:port of the failover API of this member. Empty if not known.'),
@@ -51,9 +51,11 @@ const member = sparse(
     ).optional(),
     replay_delay_ms: duration('How old that WAL is. Missing in the same cases.').optional(),
     timeline: count('The timeline that PostgreSQL on this member reports. Missing if not known.').optional(),
-  }),
-  'replayLag',
-  'replayDelay',
+  },
+  'online',
+  'streaming',
+  'lag',
+  'timeline',
 );
 
 const obstacle = object({
@@ -133,17 +135,14 @@ export const clusterStatus = new JsonRecord(
       'The members that may be promoted. Missing if not known, or if pgcm does not run PostgreSQL.',
     ).optional(),
     doing: list(
-      sparse(
-        object({
-          member: text(256, 'The name of the member.'),
-          text: text(1_000, 'What pgcm is doing or waiting for.'),
-          step: text(
-            200,
-            'The step of a copy, rewind or replay, with its progress. Otherwise missing.',
-          ).optional(),
-        }),
-        'step',
-      ),
+      sparse({
+        member: text(256, 'The name of the member.'),
+        text: text(1_000, 'What pgcm is doing or waiting for.'),
+        step: text(
+          200,
+          'The step of a copy, rewind or replay, with its progress. Otherwise missing.',
+        ).optional(),
+      }),
       100,
       'The current activity of pgcm on each member. Only native clusters report this.',
     ),

@@ -26,21 +26,18 @@ export function object<S extends z.ZodRawShape>(
   });
 }
 
-type Sparse<T, K extends keyof T> = Omit<T, K> & { readonly [N in K]?: T[N] };
+type Absent<T, Kept> = Exclude<{ [K in keyof T]: undefined extends T[K] ? K : never }[keyof T], Kept>;
+type Sparse<T, Kept> = Omit<T, Absent<T, Kept>> & { readonly [K in Absent<T, Kept>]?: T[K] };
 
-/**
- * When decoding, omits each field listed in `names` if its value is undefined. Use this for rarely used fields, so that
- * they are optional in the TypeScript type.
- */
-export function sparse<T extends object, Json, K extends keyof T>(
-  type: z.ZodType<T, Json>,
-  ...names: readonly K[]
-): z.ZodType<Sparse<T, K>, Json> {
-  return z.codec(type, z.custom<Sparse<T, K>>(), {
-    decode: (from) =>
-      Object.fromEntries(
-        Object.entries(from).filter(([name, value]) => value !== undefined || !names.includes(name as K)),
-      ) as Sparse<T, K>,
-    encode: (from) => ({ ...Object.fromEntries(names.map((name) => [name, undefined])), ...from }) as never,
+/** Like `object`, but a missing optional field stays missing, unless it is in `kept`. */
+export function sparse<S extends z.ZodRawShape, Kept extends string = never>(
+  shape: S,
+  ...kept: readonly Kept[]
+): z.ZodType<Sparse<InProgram<z.output<z.ZodObject<S>>>, Kept>, z.input<z.ZodObject<S>>> {
+  const isPresent = ([name, value]: [string, unknown]): boolean =>
+    value !== undefined || kept.includes(name as Kept);
+  return z.codec(object(shape), z.custom<Sparse<InProgram<z.output<z.ZodObject<S>>>, Kept>>(), {
+    decode: (from) => Object.fromEntries(Object.entries(from).filter(isPresent)) as never,
+    encode: (from) => from as never,
   });
 }

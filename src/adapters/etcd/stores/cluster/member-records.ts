@@ -38,20 +38,17 @@ export const listedMember = new StoredRecord<ListedMember>(
   'entry',
   4_096,
   withProblems(
-    sparse(
-      object({
-        name: name('The name of the member.'),
-        host: id('A random ID of the host. pgcm uses it to detect two hosts with the same member name.'),
-        address: z
-          .codec(z.string(), z.custom<ListedMember['address']>(), { decode: parseAddress, encode: String })
-          .meta({ description: 'The IP address of the host.' }),
-        port: count('The port of PostgreSQL.'),
-        api: text(300, 'The failover API of the member, as HOST:PORT.'),
-        kept_commits: text(400, "As in the member's last report, also while its host is off.").optional(),
-        codes,
-      }),
-      'keptCommits',
-    ),
+    sparse({
+      name: name('The name of the member.'),
+      host: id('A random ID of the host. pgcm uses it to detect two hosts with the same member name.'),
+      address: z
+        .codec(z.string(), z.custom<ListedMember['address']>(), { decode: parseAddress, encode: String })
+        .meta({ description: 'The IP address of the host.' }),
+      port: count('The port of PostgreSQL.'),
+      api: text(300, 'The failover API of the member, as HOST:PORT.'),
+      kept_commits: text(400, "As in the member's last report, also while its host is off.").optional(),
+      codes,
+    }),
     'keptCommits',
   ),
 );
@@ -61,249 +58,194 @@ const REPORT_BYTES = { written: 4_096, read: 65_536 } as const;
 
 const MOST_PATH_LENGTH = 100;
 
-const reportFields = sparse(
-  object({
-    name: name('The name of the member.'),
-    state: text(64, 'The state of PostgreSQL on the member.'),
-    primary_of: count(
-      'If the member is a primary, this field is its timeline. The field is 0 if the member is not a primary, if its disk hangs, or if it gives its role away.',
-    ),
-    streams: flag('Whether the member is a standby that receives WAL.'),
-    record: count('The timeline in the newest entitlement record that the member has seen.'),
-    position: position(
-      'The WAL position of the standby when it last lost contact with the primary, or 0/0 if unknown.',
-    ),
-    wal_end: position(
-      'While there is no primary: where the last complete WAL record of this entitled member ends, or 0/0 if it cannot take over. Omitted until it has read its WAL files.',
-    ).optional(),
-    wal_offer_from: position(
-      'The `wal_end` that `wal_offer` answers. Earlier WAL was not checked.',
-    ).optional(),
-    wal_offer: position(
-      'While there is no primary, on a member that cannot take over: how far the next primary can fetch WAL from it, or 0/0. Omitted until another member reports `wal_end`.',
-    ).optional(),
-    kept_commits: text(
-      400,
-      'The commits that the primary lacks, and for which the member keeps its data. Otherwise omitted.',
-    ).optional(),
-    stopped_copy: text(
-      1_000,
-      'Why the member has given up copying the primary. Otherwise omitted.',
-    ).optional(),
-    bad_page: text(300, "The primary's page at which that copy has stopped. Otherwise omitted.").optional(),
-    asks: count(
-      'A member that cannot reach the primary asks through etcd whether the primary is alive. Such a question is a liveness check. This field is the sequence number of the last check that the member has sent, or 0 if it has sent none.',
-    ),
-    answers: count(
-      'The sequence number of the last liveness check that the member has answered. Only the primary answers these checks.',
-    ),
-    doing: text(1_000, 'What the member is doing or waiting for.'),
-    activity: sparse(
-      object({
-        code: openChoice(['idle', 'copying'], 'Whether the member has nothing to do, or copies data.'),
-        percent: count('How much of the copy is done.').optional(),
-        megabytes: count('The size of the copy. Omitted if it comes from a backup.').optional(),
-      }),
-      'percent',
-      'megabytes',
-    )
-      .optional()
-      .meta({ description: 'The code of `doing`. Omitted for any other work.' }),
-    codes,
-    progress: text(
-      200,
-      'How far long work is, such as a replay. The text changes only when the work has advanced. Otherwise omitted.',
-    ).optional(),
-    step: object({
-      text: text(
-        200,
-        'The step, how much of it is done, its rate and the time left. Or how long it has run.',
-      ),
-      advances: flag('False if the work shows no advance.'),
-    })
-      .optional()
-      .meta({ description: 'The current step of a copy, rewind or replay. Otherwise omitted.' }),
-    is_promoting: flag(
-      "True during a slow promotion. Each new `progress` then renews the member's claim. Otherwise omitted.",
-    ).optional(),
-    suspects_hang: flag(
-      'True on a standby while pgcm on the primary seems stuck, and no new WAL arrives. Otherwise omitted.',
-    ).optional(),
-    build: text(100, 'The build of pgcm on the member, as `pgcm version` shows it.').optional(),
-    unfit: text(
-      1_000,
-      'Why the member could not take over as the primary now. Omitted if it could.',
-    ).optional(),
-    problem: text(
-      1_000,
-      'Why PostgreSQL on the member died or does not start, in the words of PostgreSQL. Omitted if there is no such problem.',
-    ).optional(),
-    admission: withProblems(
-      sparse(
-        object({
-          timeline: count('The timeline of that primary.'),
-          recheck: count("The primary's `recheck` when the attempt began, or 0."),
-          refusal: textOrEmpty(MOST_REFUSAL_LENGTH, 'Why the member did not get in. Empty if it did.'),
-          codes,
-          loses_large_packets: flag(
-            'True if the network loses only the large packets. Otherwise omitted.',
-          ).optional(),
-          reaches: list(
-            name(''),
-            MAX_STANDBYS,
-            'After a refusal: the other entitled standbys at which the member could log in.',
-          ),
-        }),
-        'losesLargePackets',
-      ),
-      'refusal',
-    )
-      .optional()
-      .meta({
-        description: "What the member found when it last opened a connection to the primary's PostgreSQL.",
-      }),
-    recheck: count(
-      'Set by a primary that has lost its last entitled standby. A new number asks the other members to renew `admission` now.',
-    ).optional(),
-    unserved: text(
-      1_000,
-      'Why the primary does not serve as it should, and why it keeps its role. Omitted if there is no such problem.',
-    ).optional(),
-    readers: openChoice(
-      readerStates,
-      'With "leaving" and "gone", the proxies send read-only clients elsewhere, because the member is about to be stopped or promoted. With "leaving", pgcm still waits for them. "none" answers `drain` if there were no readers.',
-    ).optional(),
-    drain: name(
-      'Set by the primary during a switchover: the standby that should send its readers away. Otherwise omitted.',
-    ).optional(),
-    is_old_program: flag(
-      "True if PostgreSQL's program, an extension or a library was replaced since its start. Otherwise omitted.",
-    ).optional(),
-    exposure: openChoice(
-      exposures,
-      'Set if PostgreSQL runs from the files of its package instead of a copy. With "uncopied", pgcm could make no copy. With "mixed", an update has replaced the files.',
-    ).optional(),
-    sorts_otherwise: text(
-      200,
-      'How the libraries that sort text on this member differ from those of the primary. Omitted if they do not.',
-    ).optional(),
-    obeys: flag(
-      'Whether the member follows the spec and carries out orders. Omitted with another cluster manager.',
-    ).optional(),
-    overridden: settingNames(
-      'The settings of the spec that ALTER SYSTEM overrides. Omitted if there is none.',
-    ).optional(),
-    answer: sparse(
-      object({
-        order: id('The id of the order.'),
-        problem: text(1_000, 'Why the order has failed. Empty if it has not.'),
-        pending: settingNames('The settings whose new value needs a restart.'),
-        lowered: settingNames('The limits that are configured lower than the value in use.'),
-        is_old_program: flag(
-          'Whether a restart would bring in updated code, or protect PostgreSQL from updates.',
+const reportFields = sparse({
+  name: name('The name of the member.'),
+  state: text(64, 'The state of PostgreSQL on the member.'),
+  primary_of: count(
+    'If the member is a primary, this field is its timeline. The field is 0 if the member is not a primary, if its disk hangs, or if it gives its role away.',
+  ),
+  streams: flag('Whether the member is a standby that receives WAL.'),
+  record: count('The timeline in the newest entitlement record that the member has seen.'),
+  position: position(
+    'The WAL position of the standby when it last lost contact with the primary, or 0/0 if unknown.',
+  ),
+  wal_end: position(
+    'While there is no primary: where the last complete WAL record of this entitled member ends, or 0/0 if it cannot take over. Omitted until it has read its WAL files.',
+  ).optional(),
+  wal_offer_from: position('The `wal_end` that `wal_offer` answers. Earlier WAL was not checked.').optional(),
+  wal_offer: position(
+    'While there is no primary, on a member that cannot take over: how far the next primary can fetch WAL from it, or 0/0. Omitted until another member reports `wal_end`.',
+  ).optional(),
+  kept_commits: text(
+    400,
+    'The commits that the primary lacks, and for which the member keeps its data. Otherwise omitted.',
+  ).optional(),
+  stopped_copy: text(1_000, 'Why the member has given up copying the primary. Otherwise omitted.').optional(),
+  bad_page: text(300, "The primary's page at which that copy has stopped. Otherwise omitted.").optional(),
+  asks: count(
+    'A member that cannot reach the primary asks through etcd whether the primary is alive. Such a question is a liveness check. This field is the sequence number of the last check that the member has sent, or 0 if it has sent none.',
+  ),
+  answers: count(
+    'The sequence number of the last liveness check that the member has answered. Only the primary answers these checks.',
+  ),
+  doing: text(1_000, 'What the member is doing or waiting for.'),
+  activity: sparse({
+    code: openChoice(['idle', 'copying'], 'Whether the member has nothing to do, or copies data.'),
+    percent: count('How much of the copy is done.').optional(),
+    megabytes: count('The size of the copy. Omitted if it comes from a backup.').optional(),
+  })
+    .optional()
+    .meta({ description: 'The code of `doing`. Omitted for any other work.' }),
+  codes,
+  progress: text(
+    200,
+    'How far long work is, such as a replay. The text changes only when the work has advanced. Otherwise omitted.',
+  ).optional(),
+  step: object({
+    text: text(200, 'The step, how much of it is done, its rate and the time left. Or how long it has run.'),
+    advances: flag('False if the work shows no advance.'),
+  })
+    .optional()
+    .meta({ description: 'The current step of a copy, rewind or replay. Otherwise omitted.' }),
+  is_promoting: flag(
+    "True during a slow promotion. Each new `progress` then renews the member's claim. Otherwise omitted.",
+  ).optional(),
+  suspects_hang: flag(
+    'True on a standby while pgcm on the primary seems stuck, and no new WAL arrives. Otherwise omitted.',
+  ).optional(),
+  build: text(100, 'The build of pgcm on the member, as `pgcm version` shows it.').optional(),
+  unfit: text(
+    1_000,
+    'Why the member could not take over as the primary now. Omitted if it could.',
+  ).optional(),
+  problem: text(
+    1_000,
+    'Why PostgreSQL on the member died or does not start, in the words of PostgreSQL. Omitted if there is no such problem.',
+  ).optional(),
+  admission: withProblems(
+    sparse(
+      {
+        timeline: count('The timeline of that primary.'),
+        recheck: count("The primary's `recheck` when the attempt began, or 0."),
+        refusal: textOrEmpty(MOST_REFUSAL_LENGTH, 'Why the member did not get in. Empty if it did.'),
+        codes,
+        loses_large_packets: flag(
+          'True if the network loses only the large packets. Otherwise omitted.',
+        ).optional(),
+        reaches: list(
+          name(''),
+          MAX_STANDBYS,
+          'After a refusal: the other entitled standbys at which the member could log in.',
         ),
-        revision: count("The revision of the spec in the member's files."),
-        warnings: list(
-          text(200, ''),
-          5,
-          'What is valid in a proposal but probably a mistake, or what a restore loses. Otherwise omitted.',
-        ).optional(),
-        obstacle: text(
-          400,
-          'An error in the configuration files that rules out a restart. Otherwise omitted.',
-        ).optional(),
-        upgrade: upgradeFindings.optional().meta({ description: 'Only for an order of a major upgrade.' }),
-      }),
-      'warnings',
-      'obstacle',
-      'upgrade',
-    )
-      .optional()
-      .meta({ description: 'The answer to the current order. Omitted until it is carried out.' }),
-    knows_format: count('The newest format that the build can read. Omitted means 1.').optional(),
-    limits: list(
-      object({
-        prevents: list(openChoice(layoutUses, ''), 10, 'What pgcm refuses because of it.'),
-        text: text(400, 'What does not work, why, and what to do.'),
-        isLoss: z
-          .boolean()
-          .optional()
-          .meta({ description: 'Set if new data has not got the disk layout of the old data.' }),
-      }),
-      MOST_LIMITS,
-      "What the member's disks or host rule out. Omitted with another cluster manager.",
-    ).optional(),
-    size: object({
-      memory_bytes: count("The memory of the host, or the limit of pgcm's cgroup. Rounded."),
-      processors: count('The number of processors.'),
-      wal_disk_bytes: count('The size of the file system that holds pg_wal. Rounded.'),
-    })
-      .optional()
-      .meta({
-        description: 'The size of the host. Omitted with another cluster manager.',
-      }),
-    disks: list(
-      sparse(
-        object({
-          path: text(MOST_PATH_LENGTH, 'A folder on the file system.'),
-          holds: list(openChoice(diskUses, ''), 10, 'What the member keeps there.'),
-          usual: count(
-            'Roughly what every recent synced write has taken, in milliseconds. 0 if that is little, or with a `fault`.',
-          ),
-          peak: count('The same for the slowest recent write.'),
-          fault: openChoice(diskFaults, 'Omitted if the disk works.').optional(),
-        }),
-        'fault',
-      ),
-      MOST_DISKS,
-      'The file systems that are slow, hang or fail, the worst first. Omitted until they are measured.',
-    ).optional(),
-    rehearsal: object({
-      failures: count(
-        'How many failures concern this standby as the primary, whichever host has found them.',
-      ),
-      unreached: list(name(''), 10, 'The members to which it cannot open a replication connection.'),
-    })
-      .optional()
-      .meta({
-        description: 'What the rehearsal of a failover has found. Omitted if it has found nothing.',
-      }),
-    job: job.optional().meta({
-      description: 'The backup, verification or restore that runs on the member. Otherwise omitted.',
+      },
+      'refusal',
+    ),
+    'refusal',
+  )
+    .optional()
+    .meta({
+      description: "What the member found when it last opened a connection to the primary's PostgreSQL.",
     }),
+  recheck: count(
+    'Set by a primary that has lost its last entitled standby. A new number asks the other members to renew `admission` now.',
+  ).optional(),
+  unserved: text(
+    1_000,
+    'Why the primary does not serve as it should, and why it keeps its role. Omitted if there is no such problem.',
+  ).optional(),
+  readers: openChoice(
+    readerStates,
+    'With "leaving" and "gone", the proxies send read-only clients elsewhere, because the member is about to be stopped or promoted. With "leaving", pgcm still waits for them. "none" answers `drain` if there were no readers.',
+  ).optional(),
+  drain: name(
+    'Set by the primary during a switchover: the standby that should send its readers away. Otherwise omitted.',
+  ).optional(),
+  is_old_program: flag(
+    "True if PostgreSQL's program, an extension or a library was replaced since its start. Otherwise omitted.",
+  ).optional(),
+  exposure: openChoice(
+    exposures,
+    'Set if PostgreSQL runs from the files of its package instead of a copy. With "uncopied", pgcm could make no copy. With "mixed", an update has replaced the files.',
+  ).optional(),
+  sorts_otherwise: text(
+    200,
+    'How the libraries that sort text on this member differ from those of the primary. Omitted if they do not.',
+  ).optional(),
+  obeys: flag(
+    'Whether the member follows the spec and carries out orders. Omitted with another cluster manager.',
+  ).optional(),
+  overridden: settingNames(
+    'The settings of the spec that ALTER SYSTEM overrides. Omitted if there is none.',
+  ).optional(),
+  answer: sparse({
+    order: id('The id of the order.'),
+    problem: text(1_000, 'Why the order has failed. Empty if it has not.'),
+    pending: settingNames('The settings whose new value needs a restart.'),
+    lowered: settingNames('The limits that are configured lower than the value in use.'),
+    is_old_program: flag(
+      'Whether a restart would bring in updated code, or protect PostgreSQL from updates.',
+    ),
+    revision: count("The revision of the spec in the member's files."),
+    warnings: list(
+      text(200, ''),
+      5,
+      'What is valid in a proposal but probably a mistake, or what a restore loses. Otherwise omitted.',
+    ).optional(),
+    obstacle: text(
+      400,
+      'An error in the configuration files that rules out a restart. Otherwise omitted.',
+    ).optional(),
+    upgrade: upgradeFindings.optional().meta({ description: 'Only for an order of a major upgrade.' }),
+  })
+    .optional()
+    .meta({ description: 'The answer to the current order. Omitted until it is carried out.' }),
+  knows_format: count('The newest format that the build can read. Omitted means 1.').optional(),
+  limits: list(
+    object({
+      prevents: list(openChoice(layoutUses, ''), 10, 'What pgcm refuses because of it.'),
+      text: text(400, 'What does not work, why, and what to do.'),
+      isLoss: z
+        .boolean()
+        .optional()
+        .meta({ description: 'Set if new data has not got the disk layout of the old data.' }),
+    }),
+    MOST_LIMITS,
+    "What the member's disks or host rule out. Omitted with another cluster manager.",
+  ).optional(),
+  size: object({
+    memory_bytes: count("The memory of the host, or the limit of pgcm's cgroup. Rounded."),
+    processors: count('The number of processors.'),
+    wal_disk_bytes: count('The size of the file system that holds pg_wal. Rounded.'),
+  })
+    .optional()
+    .meta({
+      description: 'The size of the host. Omitted with another cluster manager.',
+    }),
+  disks: list(
+    sparse({
+      path: text(MOST_PATH_LENGTH, 'A folder on the file system.'),
+      holds: list(openChoice(diskUses, ''), 10, 'What the member keeps there.'),
+      usual: count(
+        'Roughly what every recent synced write has taken, in milliseconds. 0 if that is little, or with a `fault`.',
+      ),
+      peak: count('The same for the slowest recent write.'),
+      fault: openChoice(diskFaults, 'Omitted if the disk works.').optional(),
+    }),
+    MOST_DISKS,
+    'The file systems that are slow, hang or fail, the worst first. Omitted until they are measured.',
+  ).optional(),
+  rehearsal: object({
+    failures: count('How many failures concern this standby as the primary, whichever host has found them.'),
+    unreached: list(name(''), 10, 'The members to which it cannot open a replication connection.'),
+  })
+    .optional()
+    .meta({
+      description: 'What the rehearsal of a failover has found. Omitted if it has found nothing.',
+    }),
+  job: job.optional().meta({
+    description: 'The backup, verification or restore that runs on the member. Otherwise omitted.',
   }),
-  'job',
-  'walEnd',
-  'walOffer',
-  'walOfferFrom',
-  'keptCommits',
-  'stoppedCopy',
-  'badPage',
-  'rehearsal',
-  'limits',
-  'size',
-  'disks',
-  'knowsFormat',
-  'isOldProgram',
-  'exposure',
-  'sortsOtherwise',
-  'overridden',
-  'obeys',
-  'answer',
-  'readers',
-  'drain',
-  'progress',
-  'step',
-  'isPromoting',
-  'suspectsHang',
-  'build',
-  'unfit',
-  'problem',
-  'admission',
-  'recheck',
-  'unserved',
-  'activity',
-);
+});
 
 export const memberReport = new StoredRecord<MemberReport>(
   'report',
@@ -389,20 +331,17 @@ export function serialiseReport(report: MemberReport): string {
 export const moveRequest = new StoredRecord<MoveRequest>(
   'switchover request',
   4_096,
-  sparse(
-    object({
-      id: id('The id of the switchover.'),
-      from: name('The primary at the time of the request.'),
-      timeline: count('The timeline of that primary.'),
-      to: name('The member that should become the primary.'),
-      handover: count('How long the shutdown of the primary may take, in milliseconds.').default(
-        DEFAULT_HANDOVER_TIMEOUT,
-      ),
-      lock: text(
-        1_000,
-        'The key of the failover lock. Without this key, the request causes no promotion. Omitted if nobody held the lock.',
-      ).optional(),
-    }),
-    'lock',
-  ),
+  sparse({
+    id: id('The id of the switchover.'),
+    from: name('The primary at the time of the request.'),
+    timeline: count('The timeline of that primary.'),
+    to: name('The member that should become the primary.'),
+    handover: count('How long the shutdown of the primary may take, in milliseconds.').default(
+      DEFAULT_HANDOVER_TIMEOUT,
+    ),
+    lock: text(
+      1_000,
+      'The key of the failover lock. Without this key, the request causes no promotion. Omitted if nobody held the lock.',
+    ).optional(),
+  }),
 );

@@ -93,7 +93,7 @@ export const proxyState = new StoredRecord<ProxyState>(
   'proxy state',
   1_000_000,
   sparse(
-    object({
+    {
       id: id('The proxy-id. It stays the same after a restart.'),
       host: text(256, 'The name of the host.'),
       instance: id('A new id for every start of the proxy.'),
@@ -150,16 +150,13 @@ export const proxyState = new StoredRecord<ProxyState>(
         'The PgBouncers of this proxy.',
       ),
       endpoints: list(
-        sparse(
-          object({
-            name: text(64, '`session` or `read-only`.'),
-            error: text(1_000, 'Why the endpoint does not work. Empty if it works.'),
-            full_at: count(
-              'The limit of clients, if the endpoint has reached it. Otherwise absent.',
-            ).optional(),
-          }),
-          'fullAt',
-        ),
+        sparse({
+          name: text(64, '`session` or `read-only`.'),
+          error: text(1_000, 'Why the endpoint does not work. Empty if it works.'),
+          full_at: count(
+            'The limit of clients, if the endpoint has reached it. Otherwise absent.',
+          ).optional(),
+        }),
         8,
         'The endpoints besides the pooled one. Absent if there are none.',
       ).optional(),
@@ -240,41 +237,20 @@ export const proxyState = new StoredRecord<ProxyState>(
         64,
         'With an error: `bouncer-gone` if a PgBouncer does not run, or else `route-failed`.',
       ).optional(),
-    }),
-    'repeatsPauses',
-    'knowsOutage',
-    'knowsSourceNames',
-    'importError',
-    'certificateExpires',
-    'waits',
-    'endpoints',
-    'backends',
-    'slowQueues',
-    'pooledTools',
-    'mostPooled',
-    'awaitsRoles',
-    'shutOut',
-    'publicAddresses',
-    'listen',
-    'packetRuleError',
-    'preparesStatements',
-    'rehearsal',
-    'errorCode',
+    },
+    'route',
   ),
 );
 
 export const seenProxy = new StoredRecord<SeenProxy>(
   'record of a registered proxy',
   4_096,
-  sparse(
-    object({
-      id: id('The proxy-id.'),
-      host: text(256, 'The name of the host.'),
-      since: date('The time at which the proxy last registered.'),
-      member: text(64, 'The member on the same host, if there is one.').optional(),
-    }),
-    'member',
-  ),
+  sparse({
+    id: id('The proxy-id.'),
+    host: text(256, 'The name of the host.'),
+    since: date('The time at which the proxy last registered.'),
+    member: text(64, 'The member on the same host, if there is one.').optional(),
+  }),
 );
 
 /** Lists the proxies that are registered in etcd now, and those that were registered in the past. */

@@ -26,7 +26,7 @@ import { fieldsOf, StoredRecord, whyNewer } from '../stored-record.js';
 import { keys } from '../keys.js';
 
 const storedMember = sparse(
-  object({
+  {
     name: text(256, 'The name of the member in the cluster manager.'),
     address: text(64, 'The address that clients connect to. Empty if unknown.'),
     role: openChoice(
@@ -49,8 +49,8 @@ const storedMember = sparse(
       .optional()
       .meta({ description: 'Omitted unless the replay lags more than the flush.' }),
     up: flag('Whether the cluster manager can reach the member.'),
-  }),
-  'replay',
+  },
+  'lag',
 );
 
 /**
@@ -73,34 +73,28 @@ const member = z.codec(storedMember, z.custom<PublishedMember>(), {
 export const topology = new StoredRecord<PublishedTopology>(
   'topology',
   256_000,
-  sparse(
-    object({
-      system_identifier: decimal('The system identifier of PostgreSQL, from its control file.'),
-      timeline: count('The timeline of the primary.'),
-      generation: count(
-        'How often a major upgrade, or the way back, has changed the system identifier. Omitted if never.',
-      ).optional(),
-      members: list(member, 100, 'All members of the cluster.'),
-      primary: object({
-        state: choice(['up', 'lost'], '"lost" means that there is no working primary.'),
-        name: text(256, 'The name of the primary. If the primary is lost, the name of the last primary.'),
-        since: date('The time at which the field `state` last changed.'),
-      }).meta({ description: 'The primary.' }),
-      unreported_since: date(
-        'Set in a native cluster while pgcm on the "lost" primary is silent, but a standby still streams, and none suspects a hang. Outdated unless it equals `primary.since`.',
-      ).optional(),
-      replaced_within_ms: duration(
-        'The maximum time that the cluster manager needs to replace a lost primary. Omitted if unknown.',
-      ).optional(),
-      silence_timeout_ms: duration(
-        'The `silence-timeout` that proxies obey. Omitted unless the cluster manager is native.',
-      ).optional(),
-    }),
-    'unreportedSince',
-    'replacedWithin',
-    'silenceTimeout',
-    'generation',
-  ),
+  sparse({
+    system_identifier: decimal('The system identifier of PostgreSQL, from its control file.'),
+    timeline: count('The timeline of the primary.'),
+    generation: count(
+      'How often a major upgrade, or the way back, has changed the system identifier. Omitted if never.',
+    ).optional(),
+    members: list(member, 100, 'All members of the cluster.'),
+    primary: object({
+      state: choice(['up', 'lost'], '"lost" means that there is no working primary.'),
+      name: text(256, 'The name of the primary. If the primary is lost, the name of the last primary.'),
+      since: date('The time at which the field `state` last changed.'),
+    }).meta({ description: 'The primary.' }),
+    unreported_since: date(
+      'Set in a native cluster while pgcm on the "lost" primary is silent, but a standby still streams, and none suspects a hang. Outdated unless it equals `primary.since`.',
+    ).optional(),
+    replaced_within_ms: duration(
+      'The maximum time that the cluster manager needs to replace a lost primary. Omitted if unknown.',
+    ).optional(),
+    silence_timeout_ms: duration(
+      'The `silence-timeout` that proxies obey. Omitted unless the cluster manager is native.',
+    ).optional(),
+  }),
 );
 
 /** The fields that order two topologies. Every format has them, with the same meaning. */

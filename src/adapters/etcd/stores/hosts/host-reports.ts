@@ -19,60 +19,51 @@ export const certificateEnd = {
 export const hostReport = new StoredRecord<HostReport>(
   'report of a host',
   16_384,
-  sparse(
-    object({
-      name: z.string().regex(MEMBER_NAME).meta({ description: 'The name of the host.' }),
-      certificates: list(
-        sparse(
-          object({
-            ...certificateEnd,
-            starts: date(
-              'The start of its validity. Only for "clients", unless its chain ends first.',
-            ).optional(),
-          }),
-          'starts',
-        ),
-        10,
-        'The certificates that the host uses.',
-      ),
-      client_tls_problem: text(
-        1_000,
-        'Why the files of client-tls-cert and client-tls-key cannot be used. Otherwise omitted.',
-      ).optional(),
-      old: list(id(''), 20, 'The systemd units whose program or libraries were replaced since their start.'),
-      versions: object({
-        postgres: text(
-          32,
-          'The version of PostgreSQL. Earlier releases give only the major version.',
+  sparse({
+    name: z.string().regex(MEMBER_NAME).meta({ description: 'The name of the host.' }),
+    certificates: list(
+      sparse({
+        ...certificateEnd,
+        starts: date(
+          'The start of its validity. Only for "clients", unless its chain ends first.',
         ).optional(),
-        pgbouncer: text(32, 'The version of PgBouncer.').optional(),
-        etcd: text(32, 'The version of etcd.').optional(),
-        pgbackrest: text(32, 'The version of pgBackRest.').optional(),
-      })
-        .optional()
-        .meta({ description: 'The installed programs that the host uses. Earlier releases omit it.' }),
-      answer: object({
-        order: id('The id of the order.'),
-        problem: text(1_000, 'Why it has failed. Empty if it has not.'),
-      })
-        .optional()
-        .meta({ description: 'The last order to restart these units. Omitted at first.' }),
-      shut_down: object({ at: date('When the shutdown began.'), proxy: id('The proxy-id of the host.') })
-        .optional()
-        .meta({ description: 'Only from the clean shutdown of an application host until its next report.' }),
-      stage: text(64, 'The id of a replacement of the CA, and the last phase that the host has completed.'),
-      problem: text(1_000, 'Why the host cannot complete the current phase. Otherwise empty.'),
-      keys: list(
-        id(''),
-        50,
-        "The ids of the host's keys for the record of the backup repository, and for encrypted texts.",
-      ),
-    }),
-    'answer',
-    'clientTlsProblem',
-    'shutDown',
-    'versions',
-  ),
+      }),
+      10,
+      'The certificates that the host uses.',
+    ),
+    client_tls_problem: text(
+      1_000,
+      'Why the files of client-tls-cert and client-tls-key cannot be used. Otherwise omitted.',
+    ).optional(),
+    old: list(id(''), 20, 'The systemd units whose program or libraries were replaced since their start.'),
+    versions: object({
+      postgres: text(
+        32,
+        'The version of PostgreSQL. Earlier releases give only the major version.',
+      ).optional(),
+      pgbouncer: text(32, 'The version of PgBouncer.').optional(),
+      etcd: text(32, 'The version of etcd.').optional(),
+      pgbackrest: text(32, 'The version of pgBackRest.').optional(),
+    })
+      .optional()
+      .meta({ description: 'The installed programs that the host uses. Earlier releases omit it.' }),
+    answer: object({
+      order: id('The id of the order.'),
+      problem: text(1_000, 'Why it has failed. Empty if it has not.'),
+    })
+      .optional()
+      .meta({ description: 'The last order to restart these units. Omitted at first.' }),
+    shut_down: object({ at: date('When the shutdown began.'), proxy: id('The proxy-id of the host.') })
+      .optional()
+      .meta({ description: 'Only from the clean shutdown of an application host until its next report.' }),
+    stage: text(64, 'The id of a replacement of the CA, and the last phase that the host has completed.'),
+    problem: text(1_000, 'Why the host cannot complete the current phase. Otherwise empty.'),
+    keys: list(
+      id(''),
+      50,
+      "The ids of the host's keys for the record of the backup repository, and for encrypted texts.",
+    ),
+  }),
 );
 
 export class EtcdHostReports implements HostReports {

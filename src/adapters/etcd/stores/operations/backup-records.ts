@@ -30,33 +30,34 @@ const line = (description: string): z.ZodString => z.string().regex(LINE).meta({
 /** A longer list loses entries from its middle. */
 export const MOST_BACKUPS = 100;
 
-const policyFields = object({
-  repository: id('The id of the repository.'),
-  location: line('The folder, or a URL such as s3://BUCKET/PATH.'),
-  is_on: flag('False after `pgcm backup off`.'),
-  every_ms: duration('The time between two backups.').min(1_000),
-  offset_ms: duration('The time of a backup after midnight, UTC.'),
-  full_every_ms: duration('The time between two full backups.'),
-  verify_every_ms: duration('The time between two verifications. 0 means never.'),
-  keep: z
-    .string()
-    .regex(/^[1-9]\d{0,4}d?$/)
-    .meta({ description: 'A number of full backups, or of days, such as 14d.' }),
-  scratch: line('The folder for verifications. Empty means beside the data directory.'),
-  full_after: date(
-    'A full backup is due until one has begun after this time. Omitted until the cluster is restored.',
-  ).optional(),
-  on_since: date('When backups were last turned on. Omitted by older releases.').optional(),
-  is_keep_unconfirmed: flag(
-    'True while `keep` comes from a recovery kit. Nothing expires then. Otherwise omitted.',
-  ).optional(),
-  tool_options: z
-    .record(z.string().regex(/^[a-z0-9-]+$/), z.string().regex(TOOL_VALUE))
-    .optional()
-    .meta({ description: 'Further options for pgBackRest. Omitted if there are none.' }),
-});
-
-export const backupPolicy = sparse(policyFields, 'onSince', 'isKeepUnconfirmed', 'toolOptions');
+export const backupPolicy = sparse(
+  {
+    repository: id('The id of the repository.'),
+    location: line('The folder, or a URL such as s3://BUCKET/PATH.'),
+    is_on: flag('False after `pgcm backup off`.'),
+    every_ms: duration('The time between two backups.').min(1_000),
+    offset_ms: duration('The time of a backup after midnight, UTC.'),
+    full_every_ms: duration('The time between two full backups.'),
+    verify_every_ms: duration('The time between two verifications. 0 means never.'),
+    keep: z
+      .string()
+      .regex(/^[1-9]\d{0,4}d?$/)
+      .meta({ description: 'A number of full backups, or of days, such as 14d.' }),
+    scratch: line('The folder for verifications. Empty means beside the data directory.'),
+    full_after: date(
+      'A full backup is due until one has begun after this time. Omitted until the cluster is restored.',
+    ).optional(),
+    on_since: date('When backups were last turned on. Omitted by older releases.').optional(),
+    is_keep_unconfirmed: flag(
+      'True while `keep` comes from a recovery kit. Nothing expires then. Otherwise omitted.',
+    ).optional(),
+    tool_options: z
+      .record(z.string().regex(/^[a-z0-9-]+$/), z.string().regex(TOOL_VALUE))
+      .optional()
+      .meta({ description: 'Further options for pgBackRest. Omitted if there are none.' }),
+  },
+  'fullAfter',
+);
 
 export const timeRanges = list(
   object({ from: date('The earliest time.'), to: date('The latest time.') }),
@@ -71,23 +72,19 @@ export const restored = object({
   before: count('The highest timeline before the restore.'),
 });
 
-export const job = sparse(
-  object({
-    kind: openChoice(jobKinds, 'What the member is doing.'),
-    step: text(64, 'The current step.'),
-    percent: count('The progress of this step.'),
-    detail: text(
-      100,
-      'How much of this step is done, its rate and the time left, or how long it has run. Omitted by earlier builds.',
-    ).optional(),
-    request: text(
-      64,
-      'The id of the request that a backup or verification answers. Empty if it was due. Omitted by earlier builds.',
-    ).optional(),
-  }),
-  'detail',
-  'request',
-);
+export const job = sparse({
+  kind: openChoice(jobKinds, 'What the member is doing.'),
+  step: text(64, 'The current step.'),
+  percent: count('The progress of this step.'),
+  detail: text(
+    100,
+    'How much of this step is done, its rate and the time left, or how long it has run. Omitted by earlier builds.',
+  ).optional(),
+  request: text(
+    64,
+    'The id of the request that a backup or verification answers. Empty if it was due. Omitted by earlier builds.',
+  ).optional(),
+});
 
 export const repositoryOptions = z
   .record(z.string().regex(/^[a-z0-9-]+$/), z.string())
@@ -116,30 +113,26 @@ class RepositoryRecord extends StoredRecord<StoredRepository> {
 export const repositoryRecord = new RepositoryRecord(
   'repository',
   200_000,
-  sparse(
-    object({
-      id: id('The id of the repository.'),
-      options: repositoryOptions.meta({
-        description:
-          "pgBackRest's options, without `repo1-`. They include secrets. Empty if they are encrypted. `gcs-key-text` is the text of a key file. With it, the record has format 3.",
-      }),
-      sealed: object({
-        key: id('The id of the key.'),
-        options: z.string().meta({
-          description: 'The options as JSON, encrypted with AES-256-GCM: nonce, tag and text, in Base64.',
-        }),
-      })
-        .optional()
-        .meta({ description: 'Omitted until all members have a key. With it, the record has format 2.' }),
-      seals_key_file: flag('True if the encrypted options have a key file. Otherwise omitted.').optional(),
-      authority: z
-        .string()
-        .max(90_000)
-        .meta({ description: "The certificate of the storage's CA. Empty for the system's CAs." }),
+  sparse({
+    id: id('The id of the repository.'),
+    options: repositoryOptions.meta({
+      description:
+        "pgBackRest's options, without `repo1-`. They include secrets. Empty if they are encrypted. `gcs-key-text` is the text of a key file. With it, the record has format 3.",
     }),
-    'sealed',
-    'sealsKeyFile',
-  ),
+    sealed: object({
+      key: id('The id of the key.'),
+      options: z.string().meta({
+        description: 'The options as JSON, encrypted with AES-256-GCM: nonce, tag and text, in Base64.',
+      }),
+    })
+      .optional()
+      .meta({ description: 'Omitted until all members have a key. With it, the record has format 2.' }),
+    seals_key_file: flag('True if the encrypted options have a key file. Otherwise omitted.').optional(),
+    authority: z
+      .string()
+      .max(90_000)
+      .meta({ description: "The certificate of the storage's CA. Empty for the system's CAs." }),
+  }),
 );
 
 const attempt = object({
@@ -155,21 +148,18 @@ export const backupState = new StoredRecord<BackupState>(
   'state of the backups',
   50_000,
   sparse(
-    object({
+    {
       repository: id('The id of the repository.'),
       backups: list(
-        sparse(
-          object({
-            label: text(64, "pgBackRest's label."),
-            is_full: flag('False for a differential backup.'),
-            started_at: date('When it began.'),
-            ended_at: date('When it ended.'),
-            size_bytes: count('The size of the database.'),
-            stored_size_bytes: count('What this backup adds to the repository.'),
-            has_bad_pages: flag('Omitted unless it has a page with a wrong checksum.').optional(),
-          }),
-          'hasBadPages',
-        ),
+        sparse({
+          label: text(64, "pgBackRest's label."),
+          is_full: flag('False for a differential backup.'),
+          started_at: date('When it began.'),
+          ended_at: date('When it ended.'),
+          size_bytes: count('The size of the database.'),
+          stored_size_bytes: count('What this backup adds to the repository.'),
+          has_bad_pages: flag('Omitted unless it has a page with a wrong checksum.').optional(),
+        }),
         MOST_BACKUPS,
         'The oldest comes first.',
       ),
@@ -212,17 +202,9 @@ export const backupState = new StoredRecord<BackupState>(
       held_since: date(
         'Since when a restore, an upgrade or an unconfirmed retention has kept backups from expiring. Otherwise omitted.',
       ).optional(),
-    }),
-    'unflushed',
-    'flushing',
-    'ranges',
-    'gap',
-    'regular',
-    'served',
-    'firstBackupAt',
-    'writtenAt',
-    'spared',
-    'heldSince',
+    },
+    'archivedAt',
+    'last',
   ),
 );
 
@@ -230,7 +212,7 @@ export const verifyState = new StoredRecord<VerifyState>(
   'state of the verifications',
   10_000,
   sparse(
-    object({
+    {
       repository: id('The id of the repository.'),
       last: attempt.meta({ description: 'The last verification.' }),
       last_good: attempt.optional().meta({ description: 'The last one that passed. Omitted if none has.' }),
@@ -238,8 +220,8 @@ export const verifyState = new StoredRecord<VerifyState>(
         64,
         'The backup that the last one was meant to restore. Omitted by older releases.',
       ).optional(),
-    }),
-    'tried',
+    },
+    'lastGood',
   ),
 );
 

@@ -16,26 +16,23 @@ const database = z.string().regex(IMPORTED_NAME).meta({ description: 'The name o
 
 const members = z.array(z.string()).readonly().optional();
 
-export const importSource = sparse(
-  object({
-    host: z.string().regex(SOURCE_HOST).meta({ description: 'Its name or address.' }),
-    port: count('Its port.').max(65_535),
-    user: z.string().meta({ description: 'The role with which pgcm logs in.' }),
-    tls: choice(sourceTlsModes, 'As sslmode.'),
-    authority: z.string().max(MOST_AUTHORITY_BYTES).meta({ description: 'The certificates of its CA.' }),
-    binding: z
-      .enum(['require'])
-      .optional()
-      .meta({ description: 'As channel_binding. Omitted if it is not required.' }),
-  }),
-  'binding',
-);
+export const importSource = sparse({
+  host: z.string().regex(SOURCE_HOST).meta({ description: 'Its name or address.' }),
+  port: count('Its port.').max(65_535),
+  user: z.string().meta({ description: 'The role with which pgcm logs in.' }),
+  tls: choice(sourceTlsModes, 'As sslmode.'),
+  authority: z.string().max(MOST_AUTHORITY_BYTES).meta({ description: 'The certificates of its CA.' }),
+  binding: z
+    .enum(['require'])
+    .optional()
+    .meta({ description: 'As channel_binding. Omitted if it is not required.' }),
+});
 
 export const importRecord = new StoredRecord<ImportState>(
   'import',
   200_000,
   sparse(
-    object({
+    {
       id: z
         .string()
         .regex(/^[0-9a-f]{8}$/)
@@ -50,19 +47,16 @@ export const importRecord = new StoredRecord<ImportState>(
       }),
       databases: z
         .array(
-          sparse(
-            object({
-              name: database,
-              source_name: database
-                .optional()
-                .meta({ description: 'Its name on the source. Omitted if it is the same.' }),
-              admitted: z
-                .array(z.string())
-                .readonly()
-                .meta({ description: 'The roles that had the privilege CONNECT before the last switch.' }),
-            }),
-            'sourceName',
-          ),
+          sparse({
+            name: database,
+            source_name: database
+              .optional()
+              .meta({ description: 'Its name on the source. Omitted if it is the same.' }),
+            admitted: z
+              .array(z.string())
+              .readonly()
+              .meta({ description: 'The roles that had the privilege CONNECT before the last switch.' }),
+          }),
         )
         .readonly()
         .meta({ description: 'The imported databases.' }),
@@ -76,8 +70,7 @@ export const importRecord = new StoredRecord<ImportState>(
       is_settled: flag('False while the two servers may disagree with `side`.'),
       paused_for: text(128, 'The operation for which clients wait. Otherwise empty.'),
       trouble: text(1_000, 'What is wrong with the replication. Otherwise empty.'),
-    }),
-    'boundMembers',
-    'unboundMembers',
+    },
+    'databases',
   ),
 );

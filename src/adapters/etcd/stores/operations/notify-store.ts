@@ -16,25 +16,22 @@ import { StoredRecord } from '../stored-record.js';
 export const notifyState = new StoredRecord<NotifyState>(
   'state of the notifications',
   400_000,
-  sparse(
-    object({
-      id: id('Changes with each `pgcm notify setup`.'),
-      sender: text(256, 'The host that sends, while it lives. Empty at first.'),
-      open: list(
-        object({
-          kind: text(64, 'The kind of the finding, or `failover`.'),
-          subject: text(256, 'Its hosts.'),
-        }),
-        1_000,
-        'The problems whose end the receiver has yet to hear of.',
-      ),
-      failover: text(300, 'The id of the last failover that needs no message.'),
-      loss: text(300, 'The id of the last loss that needs no message. Omitted at first.').optional(),
-      failure: text(500, 'Why the last message has not arrived. Empty if it has.'),
-      heartbeat_failure: text(500, 'The same for the heartbeat.'),
-    }),
-    'loss',
-  ),
+  sparse({
+    id: id('Changes with each `pgcm notify setup`.'),
+    sender: text(256, 'The host that sends, while it lives. Empty at first.'),
+    open: list(
+      object({
+        kind: text(64, 'The kind of the finding, or `failover`.'),
+        subject: text(256, 'Its hosts.'),
+      }),
+      1_000,
+      'The problems whose end the receiver has yet to hear of.',
+    ),
+    failover: text(300, 'The id of the last failover that needs no message.'),
+    loss: text(300, 'The id of the last loss that needs no message. Omitted at first.').optional(),
+    failure: text(500, 'Why the last message has not arrived. Empty if it has.'),
+    heartbeat_failure: text(500, 'The same for the heartbeat.'),
+  }),
 );
 
 export function notifyIn(kvs: readonly KeyValue[]): NotifyReading | undefined {

@@ -52,7 +52,7 @@ export const clusterSpec = new StoredRecord<Spec>(
   'spec',
   MAX_SPEC_BYTES,
   sparse(
-    object({
+    {
       revision: count('Rises by one with each change.'),
       settings: settings(
         "PostgreSQL's settings for all members. In etcd, a value or a rule that can hold a secret is `pgcm-sealed:` and its encrypted text.",
@@ -70,21 +70,18 @@ export const clusterSpec = new StoredRecord<Spec>(
         .min(1)
         .optional(),
       members: list(
-        sparse(
-          object({
-            name: memberName,
-            settings: settings('The settings for this member only.'),
-            priority: count('With 0, the member is never promoted.').max(MAX_PRIORITY),
-            zone: text(64, 'Empty if not set.'),
-            readers: flag('Whether read-only clients may use this member.'),
-            maintenance: flag('Whether pgcm leaves this member alone.'),
-            may_differ_from: text(
-              100,
-              'With `sort-order=any`: the libraries of the primary at that time. Otherwise omitted.',
-            ).optional(),
-          }),
-          'mayDifferFrom',
-        ),
+        sparse({
+          name: memberName,
+          settings: settings('The settings for this member only.'),
+          priority: count('With 0, the member is never promoted.').max(MAX_PRIORITY),
+          zone: text(64, 'Empty if not set.'),
+          readers: flag('Whether read-only clients may use this member.'),
+          maintenance: flag('Whether pgcm leaves this member alone.'),
+          may_differ_from: text(
+            100,
+            'With `sort-order=any`: the libraries of the primary at that time. Otherwise omitted.',
+          ).optional(),
+        }),
         100,
         'The members that differ from the defaults.',
       ),
@@ -105,11 +102,10 @@ export const clusterSpec = new StoredRecord<Spec>(
       upgraded: upgraded
         .optional()
         .meta({ description: 'The last major upgrade. Omitted once it is finished.' }),
-    }),
-    'silenceTimeout',
-    'backup',
-    'restored',
-    'upgraded',
+    },
+    'syncMode',
+    'syncStandbys',
+    'working',
   ),
 );
 
@@ -200,7 +196,7 @@ export const operationRecord = new StoredRecord<Operation>(
 );
 
 const storedEntry = sparse(
-  object({
+  {
     id: id('The id of the entry.'),
     at: date('When it began.'),
     kind: id('failover, needless-failover, promotion, repair, loss, or the kind of an operation.'),
@@ -211,8 +207,9 @@ const storedEntry = sparse(
     primaries: object({ from: text(200, 'The old primary.'), to: text(200, 'The new primary.') })
       .optional()
       .meta({ description: 'Only for a failover, also a needless one.' }),
-  }),
-  'primaries',
+  },
+  'elapsed',
+  'outcome',
 );
 
 export const journalEntry = new StoredRecord<JournalEntry>('entry of the history', 20_000, storedEntry);

@@ -9,30 +9,18 @@ export const upgradePlan = object({
 /** An answer must fit into a report. */
 export const MOST_LINES = 10;
 
-export const upgradeFindings = sparse(
-  object({
-    version: count("The major version of the member's data.").optional(),
-    lines: list(text(1_000, ''), MOST_LINES, 'Obstacles, or the extensions to update.').optional(),
-    can_rehearse: flag('Whether the programs of the new version work on the member.').optional(),
-    tablespaces: count('How many tablespaces the member would upgrade.').optional(),
-    moves: text(4_096, 'The postgresql.conf that the upgrade moves into the data directory.').optional(),
-    predicted_ms: duration('The pause that the rehearsal predicts.').optional(),
-    system: decimal('The system identifier of the upgraded data.').optional(),
-    checkpoint: text(20, 'The checkpoint of the upgraded data.').optional(),
-    final_timeline: count('The timeline on which the old version has ended.').optional(),
-    final_checkpoint: text(20, 'The last checkpoint of the old version.').optional(),
-  }),
-  'version',
-  'lines',
-  'canRehearse',
-  'tablespaces',
-  'moves',
-  'predicted',
-  'system',
-  'checkpoint',
-  'finalTimeline',
-  'finalCheckpoint',
-);
+export const upgradeFindings = sparse({
+  version: count("The major version of the member's data.").optional(),
+  lines: list(text(1_000, ''), MOST_LINES, 'Obstacles, or the extensions to update.').optional(),
+  can_rehearse: flag('Whether the programs of the new version work on the member.').optional(),
+  tablespaces: count('How many tablespaces the member would upgrade.').optional(),
+  moves: text(4_096, 'The postgresql.conf that the upgrade moves into the data directory.').optional(),
+  predicted_ms: duration('The pause that the rehearsal predicts.').optional(),
+  system: decimal('The system identifier of the upgraded data.').optional(),
+  checkpoint: text(20, 'The checkpoint of the upgraded data.').optional(),
+  final_timeline: count('The timeline on which the old version has ended.').optional(),
+  final_checkpoint: text(20, 'The last checkpoint of the old version.').optional(),
+});
 
 export const upgraded = object({
   id: id('The id of the operation.'),

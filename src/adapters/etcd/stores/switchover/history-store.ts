@@ -82,7 +82,7 @@ export const switchoverReport = new StoredRecord<SwitchoverReport>(
   'switchover report',
   1_400_000,
   sparse(
-    object({
+    {
       id: id('The id of the switchover.'),
       host: text(256, 'The host on which pgcm failover ran.'),
       pid: count('The process id of pgcm failover.'),
@@ -121,10 +121,10 @@ export const switchoverReport = new StoredRecord<SwitchoverReport>(
       longest_wait_ms: duration(
         'The longest wait of a client in any of the pauses, as PgBouncer saw it. Omitted if unknown.',
       ).optional(),
-    }),
-    'code',
-    'refusedBy',
-    'earlierPauses',
+    },
+    'from',
+    'to',
+    'longestWait',
   ),
 );
 

@@ -34,16 +34,13 @@ export function ownerOf(keys: readonly KeyValue[]): KeyValue | undefined {
 export const lockHolder = new StoredRecord<LockHolder>(
   'holder of the failover lock',
   4_096,
-  sparse(
-    object({
-      id: id('The id of the switchover.'),
-      host: text(256, 'The host on which the command runs.'),
-      pid: count('The process id of the command.'),
-      since: text(64, 'The time at which the command requested the lock (RFC 3339).'),
-      is_cancelled: flag('Set by `pgcm cancel`. Otherwise omitted.').optional(),
-    }),
-    'isCancelled',
-  ),
+  sparse({
+    id: id('The id of the switchover.'),
+    host: text(256, 'The host on which the command runs.'),
+    pid: count('The process id of the command.'),
+    since: text(64, 'The time at which the command requested the lock (RFC 3339).'),
+    is_cancelled: flag('Set by `pgcm cancel`. Otherwise omitted.').optional(),
+  }),
 );
 
 /**

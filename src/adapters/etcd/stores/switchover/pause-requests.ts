@@ -19,7 +19,7 @@ export const pauseRequest = new StoredRecord<PauseRequest>(
   'pause request',
   4_096,
   sparse(
-    object({
+    {
       id: id('The id of the switchover.'),
       phase: choice(
         ['pause', 'release', 'abort'],
@@ -55,12 +55,9 @@ export const pauseRequest = new StoredRecord<PauseRequest>(
       rehearsal: id(
         'Asks each proxy to try all members now, and to report this id with the results. Before the first pause, the request has the phase `abort` and the attempt 0, and asks for nothing else.',
       ).optional(),
-    }),
-    'rehearsal',
-    'isOutage',
-    'attempt',
-    'only',
-    'closeSessions',
+    },
+    'release',
+    'next',
   ).refine((request) => (request.phase === 'release') === (request.release !== undefined), {
     path: ['release'],
     error: 'is required in phase release, and is not allowed in other phases',

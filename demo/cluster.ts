@@ -58,6 +58,8 @@ export class Cluster {
    * A child process that waits for EOF on stdin, and then removes the cluster. EOF arrives even if the demo is killed.
    */
   readonly #guard: ChildProcess;
+  /** The programs that must keep running, by the name of their log. */
+  readonly #children = new Map<string, ChildProcess>();
   #isStopping = false;
 
   /** Chooses addresses that no other demo uses. Does not start the cluster. */
@@ -104,11 +106,11 @@ export class Cluster {
     await this.#run(this.#pgcm[0], create);
     this.#startPgcm('pg01', 'supervise');
     await this.until('pg01 accepts writes', async () => {
-      const [row] = await this.#ask('pg01', 'SELECT pg_is_in_recovery() AS waits');
+      const [row] = await this.ask('pg01', 'SELECT pg_is_in_recovery() AS waits');
       return row?.['waits'] === false;
     });
-    await this.#ask('pg01', `CREATE ROLE app LOGIN PASSWORD '${this.#password}'`);
-    await this.#ask('pg01', 'CREATE DATABASE app OWNER app');
+    await this.ask('pg01', `CREATE ROLE app LOGIN PASSWORD '${this.#password}'`);
+    await this.ask('pg01', 'CREATE DATABASE app OWNER app');
     // PgBouncer has no databases until `pgcm proxy` has read the route from etcd.
     await this.until('PgBouncer connects clients to pg01', async () => (await this.primary()) === 'pg01');
   }
@@ -121,7 +123,7 @@ export class Cluster {
         ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END AS timeline,
       EXISTS (SELECT FROM pg_stat_replication WHERE sync_state <> 'async') AS is_safe`;
     return this.until('both standbys follow the primary', async () => {
-      const answers = await Promise.all(databaseHosts.map((host) => this.#ask(host, sql)));
+      const answers = await Promise.all(databaseHosts.map((host) => this.ask(host, sql)));
       const rows = answers.flat();
       const timelines = new Set(rows.map(({ timeline }) => timeline));
       return timelines.size === 1 && !timelines.has(null) && rows.some((row) => row['is_safe'] === true);
@@ -143,8 +145,8 @@ export class Cluster {
   }
 
   /** The address of the web page. Every database host serves the same. */
-  get page(): string {
-    return `http://${this.#addressOf('pg01')}:${ports.http}/`;
+  pageOf(host: DatabaseHost): string {
+    return `http://${this.#addressOf(host)}:${ports.http}/`;
   }
 
   /** Runs a query through PgBouncer. */
@@ -153,7 +155,7 @@ export class Cluster {
   }
 
   /** Runs a query on `host`, as a superuser. */
-  #ask(host: DatabaseHost, sql: string): Promise<readonly Row[]> {
+  ask(host: DatabaseHost, sql: string): Promise<readonly Row[]> {
     const server = { host: this.#path(host), port: ports.postgres };
     return this.#query({ ...server, user: 'postgres', database: 'postgres' }, sql);
   }
@@ -165,6 +167,26 @@ export class Cluster {
   /** The PID of the postmaster on `host`. */
   postmaster(host: DatabaseHost): number {
     return Number.parseInt(readFileSync(this.#path(host, 'data', 'postmaster.pid'), 'utf8'), 10);
+  }
+
+  /** The PID of PgBouncer, or of `pgcm supervise` on a host. */
+  pidOf(name: DatabaseHost | 'pgbouncer'): number {
+    return this.#childOf(name).pid ?? Number.NaN;
+  }
+
+  /** Stops `pgcm supervise` on this host for the time of `work`. Its PostgreSQL keeps running. */
+  async withoutSupervise(host: DatabaseHost, work: () => Promise<void>): Promise<void> {
+    const child = this.#childOf(host).removeAllListeners('exit');
+    child.ref();
+    child.kill('SIGTERM');
+    await once(child, 'exit');
+    await work().finally(() => this.#startPgcm(host, 'supervise'));
+  }
+
+  #childOf(name: string): ChildProcess {
+    const child = this.#children.get(name);
+    if (child === undefined) throw new PlaygroundError(`${name} has not been started`);
+    return child;
   }
 
   /** Runs the command `pgcm` on the application host. @returns what it printed */
@@ -228,7 +250,6 @@ export class Cluster {
   #configureDatabaseHost(host: DatabaseHost): void {
     const address = this.#addressOf(host);
     this.#configure(host, {
-      'cluster-manager': 'native',
       'member-name': host,
       'member-address': address,
       'bind-address': `${address}:${ports.api}`,
@@ -303,6 +324,7 @@ pidfile = ${this.#path('app01', 'pgbouncer.pid')}
   /** Writes the configuration file of pgcm. */
   #configure(host: Host, more: Readonly<Record<string, unknown>>): void {
     const settings = {
+      'cluster-manager': 'native',
       'etcd-endpoints': [this.#etcd],
       'etcd-user': 'root',
       'etcd-password-file': this.#path('password'),
@@ -347,6 +369,7 @@ pidfile = ${this.#path('app01', 'pgbouncer.pid')}
       ...{ stdio: ['ignore', output, output], detached: true, cwd: '/', env: this.#environment },
     });
     closeSync(output);
+    this.#children.set(name, child);
     const fail = (why: string): void => {
       if (this.#isStopping) return;
       const text = `${name} has exited (${why}). Last lines of its log:\n${this.#lastLines(name)}`;

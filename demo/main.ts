@@ -122,7 +122,7 @@ async function explain(cluster: Cluster): Promise<void> {
   const primary = await cluster.primary();
   console.log(`The cluster keeps running. Watch it in a browser on this machine:
 
-    ${cluster.page}
+    ${cluster.pageOf('pg01')}
 
 Try these commands:
 

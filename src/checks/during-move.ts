@@ -1,6 +1,7 @@
 import { nextHosts, type MoveIn, isUnderWay } from '../domain/move/move-in.js';
 import { levelOf } from '../domain/checks/verdict.js';
-import { asNotice, finding, type Finding } from '../domain/checks/finding.js';
+import { asNotice, under, type Finding } from '../domain/checks/finding.js';
+import { circumstance, statusFinding } from '../domain/problems/judge/findings.js';
 
 /**
  * During `pgcm move-in` or `pgcm move-back`, most problems are part of the move, and their usual advice would disturb it.
@@ -15,18 +16,13 @@ export function duringMove(
   if (move === undefined) return all;
   const next = nextHosts(move);
   if (next.length > 0) {
-    const command = `pgcm move-${move.direction}`;
-    const moving = finding(
-      'moving',
-      '',
-      `${command} has not finished`,
-      `run ${command} on ${next.join(' and ')}`,
-    );
+    const moving = statusFinding('move-unfinished', [], { direction: move.direction, names: next });
     if (!isUnderWay(move)) return [asNotice(moving), ...all];
-    return [moving, ...all.map((one) => (levelOf(one) === 'note' ? one : { ...one, wayOut: '' }))];
+    return [
+      moving,
+      ...all.map((one) => (levelOf(one) === 'note' ? one : under(circumstance('under-move', []), one))),
+    ];
   }
   if (move.direction === 'back' || isNativeHost) return all;
-  const text = 'the cluster has become a native one, and this host cannot ask its members';
-  const gap = finding('not-known', '', text, 'run pgcm status on a database host');
-  return [...all.filter((one) => levelOf(one) !== 'unknown'), gap];
+  return [...all.filter((one) => levelOf(one) !== 'unknown'), statusFinding('host-left-by-move', [])];
 }

@@ -1,4 +1,5 @@
-import type { Finding } from '../domain/checks/finding.js';
+import { under, type Finding } from '../domain/checks/finding.js';
+import { circumstance } from '../domain/problems/judge/findings.js';
 import type { FindingKind } from '../domain/checks/finding-kinds.js';
 
 const ENDED_BY_PROMOTION: readonly FindingKind[] = [
@@ -14,8 +15,9 @@ const ENDED_BY_PROMOTION: readonly FindingKind[] = [
  */
 export function duringPromotion(all: readonly Finding[], claimant: string | undefined): readonly Finding[] {
   if (claimant === undefined) return all;
-  const wait = `wait some seconds, because ${claimant} is being promoted. If this stays: `;
-  return all.map((one) =>
-    ENDED_BY_PROMOTION.includes(one.kind) ? { ...one, wayOut: wait + one.wayOut } : one,
+  return all.map((usual) =>
+    ENDED_BY_PROMOTION.includes(usual.kind)
+      ? under(circumstance('under-promotion', claimant, { usual }), usual)
+      : usual,
   );
 }

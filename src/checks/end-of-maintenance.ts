@@ -1,6 +1,8 @@
 import { isAboutMember } from '../domain/checks/away.js';
 import type { FindingKind } from '../domain/checks/finding-kinds.js';
-import type { Finding } from '../domain/checks/finding.js';
+import { under, type Finding } from '../domain/checks/finding.js';
+import { circumstance } from '../domain/problems/judge/findings.js';
+import type { Problem } from '../domain/problems/problem.js';
 import { memberIn } from '../domain/operations/spec.js';
 import { primariesOf, topologyOf, valueOf, type Facts } from './observe.js';
 import { obstaclesOf } from './findings/manager.js';
@@ -16,17 +18,17 @@ export function withEndOfMaintenance(found: Finding, facts: Facts): Finding {
   if (!WITHOUT_PRIMARY.includes(found.kind)) return found;
   if (facts.nodes.some(({ inspection }) => valueOf(inspection)?.postgres?.inRecovery === false)) return found;
   const others = (topologyOf(facts)?.members ?? []).filter(({ name }) => !primariesOf(facts).includes(name));
-  const ends = obstaclesOf(facts)
-    .filter((one) => one.kind === 'maintenance' && !others.some(({ name }) => isAboutMember(one, name)))
-    .map(({ wayOut }) => wayOut);
-  const all = [...ends, ...endsForSuccessors(facts)];
-  return all.length === 0
-    ? found
-    : { ...found, wayOut: `no standby is promoted during maintenance. To end it, ${all.join('; then ')}` };
+  const ends = [
+    ...obstaclesOf(facts).filter(
+      (one) => one.kind === 'maintenance' && !others.some(({ name }) => isAboutMember(one, name)),
+    ),
+    ...endsForSuccessors(facts),
+  ];
+  return ends.length === 0 ? found : under(circumstance('under-maintenance', [], { ends }), found);
 }
 
 /** The maintenance of single members matters only if no other member could be promoted. */
-function endsForSuccessors(facts: Facts): readonly string[] {
+function endsForSuccessors(facts: Facts): readonly Problem[] {
   const reading = valueOf(facts.entitlement);
   if (reading?.kind !== 'record') return [];
   const spec = valueOf(facts.coordination)?.spec;
@@ -34,6 +36,6 @@ function endsForSuccessors(facts: Facts): readonly string[] {
     ({ name, online }) => online && reading.record.entitled.has(name),
   );
   return able.every(({ name }) => memberIn(spec, name).maintenance)
-    ? able.slice(0, 1).map(({ name }) => `run: pgcm maintenance off ${name}`)
+    ? able.slice(0, 1).map(({ name }) => circumstance('under-member-maintenance', name, {}))
     : [];
 }

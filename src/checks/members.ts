@@ -1,5 +1,4 @@
 import type { TopologyMember } from '../domain/cluster/topology.js';
-import { awayText } from '../domain/checks/away.js';
 import type { WalSender } from '../domain/checks/inspection.js';
 import type { PublishedMember } from '../domain/cluster/published-topology.js';
 import { blockedReplayFindings } from './blocked-replay.js';
@@ -16,7 +15,8 @@ import {
 } from './observe.js';
 import type { Milliseconds } from '../domain/time.js';
 import { roundedSize } from '../domain/sizes.js';
-import { finding, type Finding } from '../domain/checks/finding.js';
+import type { Finding } from '../domain/checks/finding.js';
+import { statusFinding } from '../domain/problems/judge/findings.js';
 
 export interface MemberStatus {
   readonly name: string;
@@ -69,6 +69,10 @@ export function membersOf(facts: Facts): readonly MemberStatus[] {
   const nodes = new Map(facts.nodes.map((node) => [node.name, node]));
   const senders = writers(facts).flatMap(({ inspection }) => valueOf(inspection)?.postgres?.senders ?? []);
   const replays = writers(facts).flatMap((node) => checkupOf(node)?.server?.replays ?? []);
+  // A frozen WAL receiver still calls itself streaming. In a native cluster, every standby streams from the primary.
+  const [writer, rival] = writers(facts).map(({ inspection }) => valueOf(inspection)?.postgres);
+  const knowsAllStreams =
+    isNative(facts) && writer !== undefined && writer.withoutRole === undefined && rival === undefined;
   const names = new Set([...managed.keys(), ...published.keys(), ...nodes.keys()]);
   names.delete('');
   return [...names].sort().map((name) => {
@@ -79,7 +83,10 @@ export function membersOf(facts: Facts): readonly MemberStatus[] {
     const role = member?.role ?? publishedRole;
     // Find the WAL sender that serves this member. A WAL sender is named after the standby's application_name, which
     // may differ from the member name. So a matching address counts too.
-    const sender = senders.find((one) => one.name === name || (address !== '' && one.address === address));
+    const own = senders.filter((one) => one.name === name || (address !== '' && one.address === address));
+    const answering = own.find(({ stale, state }) => stale === undefined || state === 'catchup');
+    const sender = answering ?? own[0];
+    const isCutOff = answering === undefined && (sender !== undefined || knowsAllStreams);
     const lag = role === 'primary' ? undefined : sender?.lag;
     const replay = replays.find((one) => one.name === sender?.name && one.address === (sender.address ?? ''));
     return {
@@ -89,7 +96,7 @@ export function membersOf(facts: Facts): readonly MemberStatus[] {
       role,
       syncState: role === 'primary' ? 'unknown' : (sender?.syncState ?? member?.syncState ?? 'unknown'),
       online: topology && (member?.online ?? false),
-      streaming: postgres?.inRecovery === true ? postgres.receiving : undefined,
+      streaming: postgres?.inRecovery === true ? postgres.receiving && !isCutOff : undefined,
       lag,
       // PostgreSQL keeps showing the last delay for a while after the standby has caught up.
       ...(lag !== undefined &&
@@ -127,59 +134,35 @@ function writers({ nodes }: Facts): readonly NodeFacts[] {
 /** What is wrong with the members. */
 export function memberFindings(facts: Facts): readonly Finding[] {
   const members = membersOf(facts);
-  const native = isNative(facts);
-  const blocked = blockedReplayFindings(facts).map(({ subject }) => subject);
-  const findings = members.flatMap((member) => {
-    if (member.online !== false && blocked.includes(member.name)) return [];
-    const away = awayOf(facts, member.name);
-    if (away !== undefined) return [finding('member-down', member.name, awayText(away), away.wayOut)];
-    const text = whatIsWrong(member, native, reportOf(facts, member.name)?.state);
-    // Without another primary, this member may have the only copy of some commits.
-    const isSpare = members.some((one) => one.online === true && answersAsPrimary(one));
-    const ifLost = isSpare
-      ? `. If it is lost for good, run on a database host: pgcm remove ${member.name}`
-      : '';
-    const ifNative =
-      member.online === false
-        ? `start that host, or run there: systemctl status pgcm-supervise${ifLost}`
-        : "for the reason, run on this member: journalctl --unit pgcm-supervise, and see PostgreSQL's log";
-    const wayOut = native
-      ? ifNative
-      : 'see the status of the cluster manager, and the log of PostgreSQL on this member';
-    return text === undefined ? [] : [finding('member-down', member.name, text, wayOut)];
-  });
-  const writable = writers(facts).map(labelOf);
-  if (writable.length > 1) {
-    const text = `PostgreSQL runs as a primary on more than one member: ${writable.join(', ')}`;
-    const advice = 'stop all applications that write; then find out which member has the right data';
-    findings.unshift(finding('two-writers', '', text, advice));
-  }
+  const blocked = blockedReplayFindings(facts).flatMap(({ hosts }) => hosts);
+  const findings = members.flatMap((member) =>
+    member.online !== false && blocked.includes(member.name)
+      ? []
+      : (whatIsWrong(member, members, facts) ?? []),
+  );
+  const names = writers(facts).map(labelOf);
+  if (names.length > 1) findings.unshift(statusFinding('several-writers', [], { names }));
   const states = members.map(({ syncState }) => syncState).filter((state) => state !== 'unknown');
   const mustBeSync = topologyOf(facts)?.asyncTargets !== true;
-  if (mustBeSync && states.length > 0 && !states.includes('sync') && !states.includes('quorum')) {
-    const text = 'no standby is synchronous, so the primary cannot be moved';
-    findings.push(finding('no-sync-standby', '', text, 'start or repair a synchronous standby'));
-  }
+  if (mustBeSync && states.length > 0 && !states.includes('sync') && !states.includes('quorum'))
+    findings.push(statusFinding('none-synchronous', []));
   return findings;
 }
 
-/** The role of these members is `stopped`, although their postmaster runs. */
-const UNUSABLE_STATES: ReadonlyMap<string, string> = new Map([
-  ['starting', 'accepts no connections yet'],
-  ['stopping', 'is shutting down'],
-  ['hanging', 'hangs'],
-  ['giving-up', 'runs, but cannot serve'],
-]);
-
 function whatIsWrong(
-  { online, role, streaming, timeline }: MemberStatus,
-  native: boolean,
-  state = '',
-): string | undefined {
-  if (online === false && native)
-    return 'this member is offline: its host or its pgcm supervise is down, or cannot write to etcd';
-  if (online === false) return 'the cluster manager reports this member as offline';
-  if (role === 'stopped') return `PostgreSQL on this member ${UNUSABLE_STATES.get(state) ?? 'is stopped'}`;
+  { name, online, role, streaming, timeline }: MemberStatus,
+  members: readonly MemberStatus[],
+  facts: Facts,
+): Finding | undefined {
+  const away = awayOf(facts, name);
+  if (away !== undefined) return statusFinding('member-away', name, { away });
+  const manager = { isNative: isNative(facts) };
+  // Without another primary, this member may have the only copy of some commits.
+  const isSpare = members.some((one) => one.online === true && answersAsPrimary(one));
+  if (online === false && manager.isNative) return statusFinding('member-unreported', name, { isSpare });
+  if (online === false) return statusFinding('member-offline-in-manager', name);
+  const state = reportOf(facts, name)?.state ?? '';
+  if (role === 'stopped') return statusFinding('member-postgres-unusable', name, { ...manager, state });
   if (role !== 'standby' || streaming !== false) return undefined;
-  return `this standby receives no WAL${timeline === undefined ? '' : ` (timeline ${timeline})`}`;
+  return statusFinding('member-without-wal', name, { ...manager, timeline });
 }

@@ -36,20 +36,8 @@ import { askWhileUp, type NodeQuestion } from './slow-node.js';
 import type { Twin } from '../domain/cluster/twin.js';
 import type { HostReport, HostReports } from '../domain/operations/upkeep.js';
 import type { Voter } from '../domain/checks/rehearsal.js';
-import { namesOption } from '../util/time/limits.js';
-
-/** What each value in etcd is called in messages. */
-const inEtcd = {
-  route: 'the route',
-  topology: 'the published topology',
-  proxies: 'the proxies',
-  seen: 'the proxies that were registered earlier',
-  history: 'the history',
-  lock: 'the failover lock',
-  request: 'the pause request',
-  entitlement: 'the record of who may be promoted',
-  coordination: 'the reports of the members',
-} as const;
+import { ETCD_READS, statusFinding, type EtcdRead } from '../domain/problems/judge/findings.js';
+import { foreign } from '../domain/problems/problem.js';
 
 /** A snapshot of what etcd and the nodes report. The checks in findings/ use only this snapshot. */
 export interface Facts {
@@ -241,7 +229,7 @@ async function askNode(api: NodeApi, timeouts: Timeouts, signal: AbortSignal): P
             timeout: limit,
             patience,
             ask: (within, on) => api.healthCheck(within, on),
-            isPartial: ({ parts }) => parts.some(({ message }) => isLate(message)),
+            isPartial: ({ parts }) => parts.some(({ part, healthy }) => part === 'postgres' && !healthy),
           },
           signal,
         ),
@@ -251,7 +239,7 @@ async function askNode(api: NodeApi, timeouts: Timeouts, signal: AbortSignal): P
         timeout,
         patience,
         ask: (within, on) => api.inspect(within, on),
-        isPartial: ({ postgres, checkup }) => postgres !== undefined && isLate(checkup?.failure),
+        isPartial: ({ postgres, checkup }) => postgres !== undefined && checkup?.failure !== undefined,
       },
       signal,
     ),
@@ -261,9 +249,6 @@ async function askNode(api: NodeApi, timeouts: Timeouts, signal: AbortSignal): P
   const name = valueOf(inspection)?.node || (valueOf(health)?.node ?? '');
   return { api, name, health, inspection, ...(rehearsal && { rehearsal }) };
 }
-
-/** Whether a node says that its PostgreSQL took too long. */
-const isLate = (error = ''): boolean => namesOption(error, 'postgres-timeout');
 
 /** Like `ask`, for a node that may be slow. */
 export function askPatiently<T>(
@@ -300,51 +285,41 @@ export function valueOf<T>(answer: NodeAnswer<T>): T | undefined {
   return answer.kind === 'answer' ? answer.value : undefined;
 }
 
-/**
- * Describes the failed etcd reads, with one message per distinct error. If etcd is down, all reads fail with the same
- * error.
- */
-export function silentInEtcd(
-  facts: Facts,
-  keys: readonly (keyof typeof inEtcd)[] = Object.keys(inEtcd) as (keyof typeof inEtcd)[],
-): readonly string[] {
-  return byReason(
-    keys.flatMap((key) => {
-      const answer = facts[key];
-      // Strip the etcd key from the message, so that reads that failed for the same reason are grouped together.
-      return answer.kind === 'failure' ? [[inEtcd[key], answer.error.replace(/ get \S+:/, '')]] : [];
-    }),
-  ).map((text) => `etcd did not return ${text}`);
-}
-
-/** Describes the nodes that did not answer, with one message per distinct error. */
-export function silentNodes({ nodes }: Facts): readonly string[] {
-  return byReason(
-    nodes.flatMap(({ api: { endpoint }, inspection }) => {
-      if (inspection.kind !== 'failure') return [];
-      const old = 'the program that answers is too old: install the current pgcm supervise';
-      return [
-        [endpoint, inspection.why === 'unsupported' ? old : withoutEndpoint(inspection.error, endpoint)],
-      ];
-    }),
-  );
-}
-
-/**
- * Strips the endpoint from an error, because the caller already prints it. For example, `inspect on pg01:8080: no
- * connection` becomes `no connection`.
- */
-function withoutEndpoint(error: string, endpoint: string): string {
-  return error.replace(`inspect on ${endpoint}: `, '').replace(`${endpoint}: `, '');
-}
-
-function byReason(failures: readonly (readonly string[])[]): readonly string[] {
-  const reasons = new Set(failures.map(([, why]) => why ?? ''));
-  return [...reasons].map((reason) => {
-    const whats = failures.filter(([, why]) => why === reason).map(([what]) => what);
-    return `${whats.join(', ')}: ${reason}`;
+/** The failed reads of etcd. Those that have failed in the same way share a finding, with the first one's error. */
+export function etcdGaps(facts: Facts, keys: readonly EtcdRead[] = ETCD_READS): readonly Finding[] {
+  const failures = keys.flatMap((key) => {
+    const answer = facts[key];
+    return answer.kind === 'failure' ? { ...answer, key } : [];
+  });
+  // The survivor's pgcm may be down too, and then nobody names the cluster manager.
+  const mayBeNative = isNative(facts) || topologyOf(facts) === undefined;
+  return failures.flatMap((one) => {
+    const alike = failures.filter(({ why }) => why === one.why);
+    const values = { reads: alike.map(({ key }) => key), error: foreign(one.error), mayBeNative };
+    return one === alike[0] ? statusFinding('etcd-reads-failed', [], values) : [];
   });
 }
+
+/** The nodes that did not answer. @param nameOf finds the member that has an endpoint */
+export function nodeGaps(
+  { nodes }: Facts,
+  nameOf: (endpoint: string) => string = String,
+): readonly Finding[] {
+  return nodes.flatMap(({ api: { endpoint }, inspection }) => {
+    if (inspection.kind !== 'failure') return [];
+    return inspection.why === 'unsupported'
+      ? statusFinding('inspection-unsupported', nameOf(endpoint), { endpoint })
+      : statusFinding('inspection-unanswered', nameOf(endpoint), {
+          endpoint,
+          error: foreign(inspection.error),
+        });
+  });
+}
+
+export const silentInEtcd = (facts: Facts, keys?: readonly EtcdRead[]): readonly string[] =>
+  etcdGaps(facts, keys).map(({ text }) => text);
+
+export const silentNodes = (facts: Facts): readonly string[] => nodeGaps(facts).map(({ text }) => text);
 
 /** Returns the name of a node for messages, or its endpoint if the node has reported no name. */
 export function labelOf({ name, api }: NodeFacts): string {

@@ -4,6 +4,7 @@ import type { Finding } from '../domain/checks/finding.js';
 import type { Coordination } from '../domain/cluster/coordination.js';
 import { running, stuckOn, type Order } from '../domain/operations/operation.js';
 import { holdsClients } from '../domain/operations/upgrade.js';
+import { isSameName } from './absence.js';
 
 /** The phases of a major upgrade in which clients are paused, and the members stop and start. */
 const PAUSED_PHASES: readonly string[] = ['pause', 'convert', 'start', 'warm', 'resume'];
@@ -37,7 +38,10 @@ export function plannedIn(known: Partial<Coordination>): (found: Finding) => boo
     ),
     ...(turn === undefined ? [] : [turn.host]),
   ];
-  const hosts = hostsOf({ subject: away.join(', ') });
+  // The proxy of an application host may have the host's name with its domain.
+  const appHost = members.some(({ name }) => name === turn?.host) ? undefined : turn?.host;
+  const isAway = (host: string): boolean =>
+    away.includes(host) || (appHost !== undefined && isSameName(appHost, host));
   const isPaused =
     isUpgradePause(known) || (operation && stuckOn(operation) === undefined && holdsClients(operation));
   const isOutage = ordered('halt', 'swap', 'convert', 'restart-primary').length > 0 || isPaused === true;
@@ -45,6 +49,6 @@ export function plannedIn(known: Partial<Coordination>): (found: Finding) => boo
   return (found) => {
     if (rowOf(found.kind).planned !== true) return false;
     if (isOutage || (found.kind === 'no-sync-standby' && hasNoStandby)) return true;
-    return found.subject !== '' && hostsOf(found).every((host) => hosts.includes(host));
+    return found.hosts.length > 0 && hostsOf(found).every(isAway);
   };
 }

@@ -1,9 +1,8 @@
 import type { Finding } from '../domain/checks/finding.js';
-import { isDueToPlannedWork, type HealthVerdict } from '../domain/checks/verdict.js';
 import type { MemberReport } from '../domain/cluster/coordination.js';
-import { parseCopyText } from '../domain/cluster/doing.js';
+import { statusFinding } from '../domain/problems/judge/findings.js';
 
-/** Nobody can connect to a PostgreSQL that pgcm has stopped. The advice of these kinds would blame the network. */
+/** Nobody can connect to a PostgreSQL that pgcm has stopped. These kinds would blame the network. */
 const OF_RUNNING_SERVER: readonly string[] = ['clients-shut-out', 'replication-shut-out', 'database-shut'];
 
 /** A standby that replays instead of streaming could do so for ever, so that is no repair. */
@@ -11,39 +10,31 @@ export const isUnderRepair = ({ step, state }: MemberReport): boolean =>
   step !== undefined && state !== 'standby' && state !== 'primary';
 
 /** Says of a member that copies, rewinds or replays its data how far it is, instead of what it lacks meanwhile. */
-export function duringRepairs(all: readonly Finding[], reports: readonly MemberReport[]): readonly Finding[] {
+export function duringRepairs(
+  all: readonly Finding[],
+  reports: readonly MemberReport[],
+  isPlanned: (found: Finding) => boolean,
+): readonly Finding[] {
+  const ofKind = (kind: string): readonly Finding[] => all.filter((one) => one.kind === kind);
   // The report of a lost host stays for some seconds.
-  const isSilent = (name: string): boolean =>
-    all.some((one) => one.kind === 'no-answer' && one.subject === name);
-  const repaired = reports.filter((one) => isUnderRepair(one) && !isSilent(one.name));
+  const silent = ofKind('no-answer').flatMap(({ hosts }) => hosts);
+  const repaired = reports.filter((one) => isUnderRepair(one) && !silent.includes(one.name));
+  const stopped = ofKind('member-down').flatMap((one) => (isPlanned(one) ? one.hosts : []));
   return all.flatMap((found) => {
-    const step = repaired.find(({ name }) => name === found.subject)?.step;
-    if (step === undefined) return found;
-    if (OF_RUNNING_SERVER.includes(found.kind)) return [];
-    if (found.kind !== 'member-down') return found;
-    const wayOut = step.advances
-      ? 'wait: this member comes back by itself'
-      : 'this step shows no advance. For the reason, run on this member: journalctl --unit pgcm-supervise';
-    return { ...found, text: `pgcm is bringing this member back: ${step.text}`, wayOut };
+    const [host = '', another] = found.hosts;
+    const step = repaired.find(({ name }) => name === host)?.step;
+    if (another !== undefined || (step === undefined && !stopped.includes(host))) return found;
+    if (OF_RUNNING_SERVER.includes(found.kind) || (found.kind === 'not-known' && stopped.includes(host)))
+      return [];
+    if (step === undefined || found.kind !== 'member-down') return found;
+    return statusFinding('member-being-repaired', host, { step, advances: step.advances });
   });
 }
 
 /** What a member does, with its progress. */
-export function doingText({ doing, progress, step }: MemberReport): string {
+export function doingText({ doing, progress, step, state }: MemberReport): string {
   if (step === undefined) return progress === undefined ? doing : `${doing} (${progress})`;
-  const isRepeated = parseCopyText(doing) !== undefined || step.text.startsWith(doing);
-  return isRepeated ? step.text : `${doing} (${step.text})`;
-}
-
-interface Activity extends HealthVerdict {
-  readonly doing: readonly { readonly member: string; readonly isRepaired?: boolean | undefined }[];
-}
-
-/** The work that explains everything that is amiss, if there is such work. */
-export function busyWith({ findings, doing }: Activity): string | undefined {
-  const amiss = findings.filter(({ level }) => level !== 'note');
-  if (amiss.length === 0 || !amiss.every(isDueToPlannedWork)) return undefined;
-  if (findings.some(({ isRunning }) => isRunning === true)) return 'planned work is running';
-  const names = doing.flatMap(({ member, isRepaired }) => (isRepaired === true ? member : []));
-  return names.length === 0 ? undefined : `pgcm is bringing back ${names.join(' and ')}`;
+  // While a copy or a rewind advances, `doing` only repeats its step.
+  const runsPostgres = ['starting', 'standby', 'primary'].includes(state);
+  return step.advances && !runsPostgres ? step.text : `${doing} (${step.text})`;
 }

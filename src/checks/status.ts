@@ -1,9 +1,8 @@
 import { backupStanding, type BackupPicture } from '../domain/backup/backup-standing.js';
 import { oneLine } from '../domain/one-line.js';
 import type { Route } from '../domain/routing/route.js';
-import type { FoundLock } from '../domain/stores.js';
-import type { PauseRequest, ProxyState, SeenProxy, SwitchoverReport } from '../domain/cluster/switchover.js';
-import { statusFindings } from './findings/all.js';
+import type { ProxyState, SeenProxy, SwitchoverReport } from '../domain/cluster/switchover.js';
+import { placed, statusFindings } from './findings/all.js';
 import { obstaclesOf } from './findings/manager.js';
 import { pausedHostFindings } from './findings/paused-hosts.js';
 import type { JournalEntry } from '../domain/operations/operation.js';
@@ -12,17 +11,16 @@ import { QUICK_REHEARSAL } from '../domain/checks/rehearsal.js';
 import type { Limit, Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/time/clock.js';
 import { sleep } from '../util/time/deadline.js';
-import { membersOf, type MemberStatus } from './members.js';
+import { answersAsPrimary, mayServeUnseen, membersOf } from './members.js';
 import {
-  isNative,
+  etcdGaps,
   labelOf,
   movesOf,
   observe,
   REGULAR_REHEARSAL,
-  silentInEtcd,
+  nodeGaps,
   reportOf,
-  silentNodes,
-  topologyOf,
+  primaryNode,
   valueOf,
   ask,
   type Facts,
@@ -32,45 +30,44 @@ import {
 import { operationNotes } from './operation-notes.js';
 import type { HostCertificate } from '../domain/operations/upkeep.js';
 import { allCertificates, expiryProblems, missingSiteCertificates } from './certificate-ends.js';
-import { rowOf, type FindingKind } from '../domain/checks/finding-kinds.js';
-import { judge, type HealthVerdict } from '../domain/checks/verdict.js';
+import { rowOf } from '../domain/checks/finding-kinds.js';
+import { judge, type ClusterVerdict, type HealthVerdict } from '../domain/checks/verdict.js';
 import { duringMove } from './during-move.js';
 import type { MoveIn } from '../domain/move/move-in.js';
-import { adviceAfterReturn, describeLostCommits, type LostCommits } from '../domain/replication/recovery.js';
-import { finding, notice, type Finding } from '../domain/checks/finding.js';
+import type { LostCommits } from '../domain/replication/recovery.js';
+import { asNotice, under, type Finding } from '../domain/checks/finding.js';
+import type { MemberReport } from '../domain/cluster/coordination.js';
+import { isIdleText } from '../domain/cluster/doing.js';
+import { memberIn } from '../domain/operations/spec.js';
+import { circumstance, statusFinding } from '../domain/problems/judge/findings.js';
+import { verdictPart } from '../domain/problems/judge/verdict.js';
+import { uncoded } from '../domain/problems/problem.js';
+import { clusterVerdict, type ClusterSituation } from './cluster-verdict.js';
 import { duringPromotion } from './during-promotion.js';
 import { losesMajority } from './findings/majority.js';
 import { isUpgradePause, plannedIn } from './planned-work.js';
 import { doingText, duringRepairs, isUnderRepair } from './repairs.js';
 
 /** The result of `pgcm status`. If a field is undefined, its value is not known. */
-export interface ClusterStatus extends HealthVerdict {
+export interface ClusterStatus extends HealthVerdict, ClusterSituation {
+  readonly verdict: ClusterVerdict;
   /** An RFC 3339 timestamp. */
   readonly takenAt: string;
-  /** Whether etcd would lose its majority together with the host of the primary. */
-  readonly losesMajority?: boolean;
-  /** Set while a major upgrade keeps the clients waiting. */
-  readonly isUpgradePause?: boolean;
   /** What the disks of the members rule out. */
   readonly limits: readonly string[] | undefined;
   /** The published address of the primary. Undefined if it is unknown, or if etcd has no valid address. */
   readonly route: (Route & { readonly since: string | undefined }) | undefined;
-  readonly members: readonly MemberStatus[];
-  readonly proxies: readonly ProxyState[] | undefined;
   readonly vanished: readonly SeenProxy[];
-  readonly lock: FoundLock | 'free' | undefined;
-  readonly request: PauseRequest | 'none' | undefined;
   /** The cluster manager stores requests to move the primary. These are the ids of the switchovers that made them. */
   readonly moves: readonly string[] | undefined;
-  /** The members that may be promoted. Undefined if the entitlement record is missing or unreadable. */
-  readonly entitled: readonly string[] | undefined;
   /** What pgcm is currently doing or waiting for on each member. Only native clusters report this. */
   readonly doing: readonly {
     readonly member: string;
     readonly text: string;
     /** The step of a copy, rewind or replay, with its progress. */
     readonly step?: string | undefined;
-    readonly isRepaired?: boolean | undefined;
+    /** Whether the member is just the primary or a standby. */
+    readonly isIdle?: boolean | undefined;
   }[];
   /** Undefined unless pgcm makes backups. */
   readonly backups: BackupPicture | undefined;
@@ -153,17 +150,19 @@ function isReserve(member: string, facts: Facts): boolean {
 }
 
 /** What the nodes could not find out. */
-function unknownOnNodes(facts: Facts): readonly string[] {
+function unknownOnNodes(facts: Facts): readonly Finding[] {
   return facts.nodes
     .filter(({ name }) => !isReserve(name, facts))
-    .flatMap(({ api, inspection }) =>
-      (valueOf(inspection)?.problems ?? []).map((problem) => `${api.endpoint}: ${problem}`),
+    .flatMap(({ api: { endpoint }, inspection }) =>
+      (valueOf(inspection)?.problems ?? []).map((text) =>
+        statusFinding('inspection-incomplete', memberAt(endpoint, facts), { endpoint, why: uncoded(text) }),
+      ),
     );
 }
 
 /** Whether something is amiss, and all of it often ends by itself. A PostgreSQL that does not answer may be restarting. */
 function mayPass(facts: Facts, findings: readonly Finding[]): boolean {
-  if (silentNodes(facts).length + silentInEtcd(facts).length > 0) return false;
+  if (nodeGaps(facts).length + etcdGaps(facts).length > 0) return false;
   const problems = findings.filter(({ weight }) => weight !== 'notice');
   const isUnknown = unknownOnNodes(facts).length > 0;
   return (isUnknown || problems.length > 0) && problems.every(({ kind }) => rowOf(kind).transient);
@@ -191,11 +190,15 @@ export async function clusterStatus(
   const entitlement = valueOf(facts.entitlement);
   const timeline = entitlement?.kind === 'record' ? entitlement.record.timeline : 0;
   const backups = backupStanding(known, now().getTime());
+  const isUnseen = mayServeUnseen(members) && !members.some(answersAsPrimary);
   const all = [
     ...operationNotes(known),
-    ...backups.notes.map((text) => notice('backup', '', text)),
+    ...backups.notes.map((text) => asNotice(statusFinding('backup-remark', [], { why: uncoded(text) }))),
+    ...awaitedTransactions(facts),
     ...duringPromotion(
-      findings,
+      findings.map((one) =>
+        one.kind === 'no-primary' && isUnseen ? under(one, statusFinding('primary-unseen', [])) : one,
+      ),
       entitlement?.kind === 'record' ? entitlement.record.claim?.member : undefined,
     ),
     ...expiryProblems(ends, now().getTime()),
@@ -205,18 +208,30 @@ export async function clusterStatus(
     ...backups.problems,
     ...gapsIn(facts),
     ...pausedHostFindings(entries, now(), known.spec?.silenceTimeout),
-    ...advised('virtual-address', vip),
-    ...returned.map((one) => {
-      const isMember = members.some(({ name }) => name === one.name);
-      const text = `${describeLostCommits(one)}. ${adviceAfterReturn(one, isMember)}`;
-      return finding('returned-host', '', `A host that was declared lost has returned: ${text}`);
-    }),
-  ];
-  return {
-    ...judge(
-      duringMove(duringRepairs(all, known.reports), move, sources.isNativeHost === true),
-      plannedIn(known),
+    ...vip.map((text) => statusFinding('virtual-address-amiss', [], { why: uncoded(text) })),
+    ...returned.map((lost) =>
+      statusFinding('lost-host-returned', [], {
+        lost,
+        isMember: members.some(({ name }) => name === lost.name),
+      }),
     ),
+  ];
+  const isPlanned = plannedIn(known);
+  const explained = duringMove(
+    duringRepairs(all, known.reports, isPlanned),
+    move,
+    sources.isNativeHost === true,
+  );
+  const doingOf = (report: MemberReport): Pick<ClusterStatus['doing'][number], 'text' | 'isIdle'> => {
+    // The report of a lost primary stays for some seconds, and would read like a second primary.
+    if (report.primaryOf > 0 && report.primaryOf < timeline)
+      return { text: verdictPart('primary-was-deposed', []).text };
+    if (memberIn(known.spec, report.name).maintenance && report.step === undefined)
+      return { text: circumstance('under-member-maintenance', report.name, {}).text };
+    return { text: doingText(report), isIdle: isIdleText(report.doing) };
+  };
+  const status: Omit<ClusterStatus, 'verdict'> = {
+    ...judge(placed(explained, facts), isPlanned),
     takenAt: now().toISOString(),
     losesMajority: losesMajority(facts),
     ...(isUpgradePause(known) && { isUpgradePause: true }),
@@ -234,18 +249,34 @@ export async function clusterStatus(
     entitled: entitlement?.kind === 'record' ? [...entitlement.record.entitled.keys()].sort() : undefined,
     doing: known.reports.map((report) => ({
       member: report.name,
-      ...(report.step && { step: report.step.text, isRepaired: isUnderRepair(report) }),
-      // The report of a lost primary stays for some seconds, and would read like a second primary.
-      text:
-        report.primaryOf > 0 && report.primaryOf < timeline
-          ? 'this member was the primary, and has not reported since'
-          : doingText(report),
+      step: report.step?.text,
+      ...doingOf(report),
     })),
+    repaired: known.reports.filter(isUnderRepair).map(({ name }) => name),
     obstacles: obstaclesOf(facts),
     certificates,
     allCertificates: ends,
     history: valueOf(facts.history)?.reports.slice(0, SWITCHOVERS_SHOWN),
   };
+  return { ...status, verdict: clusterVerdict(status) };
+}
+
+/** A switchover waits for transactions of this age before it pauses the clients. */
+const LONG_TRANSACTION: Milliseconds = 1_000;
+const MOST_AWAITED = 3;
+
+function awaitedTransactions(facts: Facts): readonly Finding[] {
+  const primary = primaryNode(facts);
+  if (
+    primary === undefined ||
+    valueOf(facts.lock) === undefined ||
+    valueOf(facts.request)?.phase === 'release'
+  )
+    return [];
+  return (valueOf(primary.inspection)?.postgres?.transactions ?? [])
+    .filter(({ age }) => age >= LONG_TRANSACTION)
+    .slice(0, MOST_AWAITED)
+    .map(({ query: _, ...one }) => statusFinding('switchover-awaits-transaction', primary.name, one));
 }
 
 function certificatesOf({ apis }: Sources, { nodes }: Facts): ClusterStatus['certificates'] {
@@ -259,48 +290,23 @@ function certificatesOf({ apis }: Sources, { nodes }: Facts): ClusterStatus['cer
   });
 }
 
-const advised = (kind: FindingKind, texts: readonly string[], wayOut = ''): readonly Finding[] =>
-  texts.map((text) => finding(kind, '', text, wayOut));
-
 function gapsIn(facts: Facts): readonly Finding[] {
   const entitlement = valueOf(facts.entitlement);
-  const silent = silentNodes(facts);
-  // The survivor's pgcm may be down too, and then nobody names the cluster manager.
-  const ifLost =
-    isNative(facts) || topologyOf(facts) === undefined
-      ? '. If most hosts of a native cluster are lost for good, run on a surviving database host: pgcm recover --dry-run'
-      : '';
+  const silent = nodeGaps(facts, (endpoint) => memberAt(endpoint, facts));
   // pgcm learns from an endpoint's answer which member the endpoint belongs to. If an endpoint is silent, its member
   // only seems to have no endpoint. So report missing endpoints only if every endpoint answers.
   const missing = silent.length > 0 ? [] : membersOf(facts).filter(({ api }) => api === '');
-  // These texts begin with endpoints.
-  const named = (gap: Finding): Finding => {
-    const endpoints = gap.text.split(': ', 1).join('').split(', ');
-    return { ...gap, subject: endpoints.map((endpoint) => memberAt(endpoint, facts)).join(', ') };
-  };
   const unreadable = [
     ...(valueOf(facts.proxies)?.problems ?? []),
     ...(valueOf(facts.history)?.problems ?? []),
     ...(entitlement?.kind === 'bad' ? [entitlement.why] : []),
   ];
   return [
-    ...advised(
-      'etcd-silent',
-      silentInEtcd(facts),
-      `run on the hosts of etcd: systemctl status pgcm-etcd etcd${ifLost}`,
-    ),
-    ...advised('no-answer', silent, 'start that host, or run there: systemctl status pgcm-supervise').map(
-      named,
-    ),
-    ...advised('not-known', unknownOnNodes(facts), 'run on that host: journalctl --unit pgcm-supervise').map(
-      named,
-    ),
-    ...advised('unreadable', unreadable),
-    ...advised(
-      'no-endpoint',
-      missing.map(({ name }) => `${name}: failover-api-endpoints has no endpoint for this member`),
-      'add HOST:PORT of its pgcm supervise to that option',
-    ),
+    ...etcdGaps(facts),
+    ...silent,
+    ...unknownOnNodes(facts),
+    ...unreadable.map((text) => statusFinding('key-unreadable', [], { why: uncoded(text) })),
+    ...missing.map(({ name: member }) => statusFinding('member-without-endpoint', [], { member })),
   ];
 }
 

@@ -1,10 +1,13 @@
 import type { Coordination } from '../domain/cluster/coordination.js';
 import type { PublishedTopology } from '../domain/cluster/published-topology.js';
-import { valueOf, type Facts } from './observe.js';
-import { judge } from '../domain/checks/verdict.js';
-import { statusFindings } from './findings/all.js';
+import { etcdGaps, valueOf, type Facts } from './observe.js';
+import { judge, type ClusterVerdict } from '../domain/checks/verdict.js';
+import { placed, statusFindings } from './findings/all.js';
 import { backupStanding } from '../domain/backup/backup-standing.js';
-import { finding } from '../domain/checks/finding.js';
+import { under } from '../domain/checks/finding.js';
+import { circumstance, statusFinding } from '../domain/problems/judge/findings.js';
+import { uncoded } from '../domain/problems/problem.js';
+import { clusterVerdict } from './cluster-verdict.js';
 
 /**
  * What etcd alone says about a cluster. `pgcm status --all` cannot ask the members, because each cluster has its own
@@ -20,6 +23,7 @@ export interface ClusterSummary {
   readonly proxies: number;
   readonly clientsWaiting: number;
   readonly problems: readonly string[];
+  readonly verdict: Pick<ClusterVerdict, 'level' | 'cause' | 'causes'>;
 }
 
 export function summarise(facts: Facts, now: number): ClusterSummary {
@@ -43,22 +47,24 @@ export function summarise(facts: Facts, now: number): ClusterSummary {
   const hasNoRecord = entitlement?.kind === 'missing' && coordination.members.length > 0;
   // In `pgcm status`, the members themselves say this.
   const fromReports = [
-    primary === undefined && finding('no-primary', '', 'no working primary is known'),
-    down.length > 0 &&
-      finding('member-down', '', `these members do not work, or do not report: ${down.join(', ')}`),
-    successors?.length === 0 && finding('no-sync-standby', '', 'no standby could take over'),
-    failed.length > 0 &&
-      finding('unfit', '', `these standbys have failed the rehearsal of a failover: ${failed.join(', ')}`),
-    hasNoRecord && finding('unusable-record', '', 'the record of who may be promoted is missing'),
-    entitlement?.kind === 'bad' && finding('unusable-record', '', entitlement.why),
-    coordination.maintenance === true &&
-      finding('maintenance', '', 'maintenance mode is on, so there is no failover'),
-    ...(coordination.newer ?? []).map((text) => finding('needs-upgrade', '', text)),
-    ...unread.map((text) => finding('unreadable', '', text)),
+    primary === undefined && statusFinding('summary-no-primary', []),
+    ...down.map((name) => statusFinding('summary-members-down', name)),
+    successors?.length === 0 && statusFinding('summary-no-successor', []),
+    failed.length > 0 && statusFinding('summary-rehearsal-failed', failed),
+    hasNoRecord && statusFinding('summary-no-record', []),
+    entitlement?.kind === 'bad' && statusFinding('summary-bad-record', [], { why: uncoded(entitlement.why) }),
+    coordination.maintenance === true && statusFinding('summary-maintenance', []),
+    ...(coordination.newer ?? []).map((text) =>
+      statusFinding('summary-newer-key', [], { why: uncoded(text) }),
+    ),
+    ...unread.map((text) => statusFinding('key-unreadable', [], { why: uncoded(text) })),
   ].filter((one) => one !== false);
-  const all = [...fromReports, ...statusFindings(facts), ...backupStanding(coordination, now).problems];
-  // The advice is meant for the hosts of that cluster.
+  const gaps = etcdGaps(facts);
+  const found = [...fromReports, ...statusFindings(facts), ...backupStanding(coordination, now).problems];
+  const all = placed(gaps.length > 0 ? gaps : found, facts);
+  // The usual advice is meant for the hosts of that cluster.
   const { wrong, unknown } = judge(all.map((one) => ({ ...one, wayOut: '' })));
+  const { findings } = judge(all.map((one) => under(circumstance('under-other-cluster', []), one)));
   return {
     primary,
     successors,
@@ -67,6 +73,7 @@ export function summarise(facts: Facts, now: number): ClusterSummary {
     proxies: proxies.length,
     clientsWaiting: proxies.reduce((sum, proxy) => sum + proxy.clientsWaiting, 0),
     problems: [...wrong, ...unknown],
+    verdict: clusterVerdict({ findings, members: [] }),
   };
 }
 

@@ -26,6 +26,7 @@ interface Episode {
   readonly from: Milliseconds;
   readonly to: Milliseconds;
   readonly relapses: number;
+  readonly hosts?: readonly string[];
 }
 
 /** Follows the verdicts, and says which problems last, and which have ended. Only a verdict advances its time. */
@@ -43,10 +44,13 @@ export class Episodes {
     this.#sightedSince = isBlind ? undefined : (this.#sightedSince ?? now);
     if (this.#findings.some(({ kind }) => AFTERMATH.has(kind))) this.seeFailover(now);
     for (const [key, { to }] of this.#all) if (now - to > FORGOTTEN) this.#all.delete(key);
-    for (const key of new Set(this.#alerts().map(keyOf))) {
+    for (const [key, hosts] of new Map(this.#alerts().map((one) => [keyOf(one), hostsOf(one)]))) {
       const last = this.#all.get(key) ?? { from: now, to: now, relapses: 0 };
       const relapses = last.relapses + Number(hasLasted(last));
-      this.#all.set(key, this.#isOver(last) ? { from: now, to: now, relapses } : { ...last, to: now });
+      this.#all.set(
+        key,
+        this.#isOver(last) ? { from: now, to: now, relapses, hosts } : { ...last, to: now, hosts },
+      );
     }
     this.#now = now;
   }
@@ -79,8 +83,10 @@ export class Episodes {
     const silent = this.#findings.filter(({ level }) => level === 'unknown').flatMap(hostsOf);
     return open.filter((one) => {
       if (one.kind === FAILOVER.kind) return isPast(this.#aftermathAt);
-      if (present.has(keyOf(one)) || hostsOf(one).some((host) => silent.includes(host))) return false;
       const episode = this.#all.get(keyOf(one));
+      // A silent host hides its problems. After a restart, this host does not know which hosts a problem had.
+      const hosts = episode?.hosts ?? (one.subject === '' ? [] : silent);
+      if (present.has(keyOf(one)) || hosts.some((host) => silent.includes(host))) return false;
       return episode === undefined || this.#isOver(episode);
     });
   }

@@ -1,12 +1,22 @@
 import { causesOf, describeAlike } from '../domain/checks/causes.js';
 import type { OpenProblem } from '../domain/checks/notifications.js';
-import type { JudgedFinding } from '../domain/checks/verdict.js';
+import {
+  byUrgency,
+  labelledAnswers,
+  type ClusterVerdict,
+  type JudgedFinding,
+} from '../domain/checks/verdict.js';
 import { concealed } from '../web/conceal.js';
 import { bodyFor } from './chats.js';
+import { keyOf } from './episodes.js';
 
 export type Notification =
   | { readonly event: 'test' | 'failover' | 'loss' | 'resumed'; readonly text: string }
-  | { readonly event: 'problem'; readonly findings: readonly JudgedFinding[] }
+  | {
+      readonly event: 'problem';
+      readonly findings: readonly JudgedFinding[];
+      readonly verdict?: ClusterVerdict | undefined;
+    }
   | { readonly event: 'resolved'; readonly findings: readonly OpenProblem[]; readonly left: number };
 
 export interface MessageOrigin {
@@ -70,9 +80,10 @@ function linesOf(news: Notification, severity: string): readonly string[] {
       news.left === 0 ? 'No reported problem is left.' : 'Other problems remain. Run: pgcm status',
     ];
   }
-  const causes = causesOf(news.findings);
+  const causes = causesOf(byUrgency(news.findings));
   return [
     `Problem (${severity}): ${[...new Set(causes.map(({ first }) => first.kind))].join(', ')}`,
+    ...(news.verdict ? verdictLines(news.verdict, news.findings) : []),
     ...causes
       .slice(0, MOST_CAUSES)
       .flatMap((cause) => [
@@ -81,6 +92,13 @@ function linesOf(news: Notification, severity: string): readonly string[] {
         ...cause.consequences.slice(0, MOST_CAUSES).map((one) => `Also: ${describeAlike(one)}`),
       ]),
   ];
+}
+
+/** A headline about an older problem is left out, because the receiver may have refused its words. */
+function verdictLines(verdict: ClusterVerdict, told: readonly JudgedFinding[]): readonly string[] {
+  const isNews = told.some((one) => verdict.causes[0]?.all.some((cause) => keyOf(cause) === keyOf(one)));
+  const answers = labelledAnswers(verdict).map(([label, { text }]) => `${label}: ${text}`);
+  return isNews ? [verdict.headline.text, ...answers] : answers;
 }
 
 /** Cuts between characters, because half of one is invalid JSON for some receivers. */

@@ -6,7 +6,7 @@ import {
   type OpenProblem,
   type Receivers,
 } from '../domain/checks/notifications.js';
-import type { JudgedFinding } from '../domain/checks/verdict.js';
+import type { ClusterVerdict, JudgedFinding } from '../domain/checks/verdict.js';
 import { describeError, hasCode } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { periodically } from '../util/tasks/periodically.js';
@@ -58,6 +58,7 @@ export class Notifier {
   /** Until a host has told it. */
   #loss: SeenLoss | undefined;
   #seenLoss = '';
+  #verdict: ClusterVerdict | undefined;
   #failedAt: Milliseconds = -Infinity;
   #wellAt: Milliseconds = -Infinity;
   #beatAt: Milliseconds = -Infinity;
@@ -76,10 +77,11 @@ export class Notifier {
     ];
   }
 
-  see(findings: readonly JudgedFinding[]): void {
+  see(findings: readonly JudgedFinding[], verdict: ClusterVerdict): void {
+    this.#verdict = verdict;
     this.#episodes.see(findings, monotonic());
-    const isWell = findings.every(({ level, severity }) => level === 'note' || severity === 'none');
-    this.#wellAt = isWell ? monotonic() : -Infinity;
+    const hasNoAlert = findings.every(({ level, severity }) => level === 'note' || severity === 'none');
+    this.#wellAt = hasNoAlert ? monotonic() : -Infinity;
   }
 
   seeFailover(failover: SeenFailover): void {
@@ -175,7 +177,8 @@ export class Notifier {
     const loss = this.#loss;
     if (loss !== undefined) return [{ event: 'loss', text: loss.text }, (now) => ({ ...now, loss: loss.id })];
     const begun = this.#episodes.begun(open);
-    if (begun.length > 0) return [{ event: 'problem', findings: begun }, (now) => opened(now, begun)];
+    if (begun.length > 0)
+      return [{ event: 'problem', findings: begun, verdict: this.#verdict }, (now) => opened(now, begun)];
     const ended = this.#episodes.ended(open);
     if (ended.length > 0)
       return [

@@ -1,4 +1,5 @@
 import type { BackupPicture } from '../domain/backup/backup-standing.js';
+import type { VerdictLevel } from '../domain/checks/verdict.js';
 import type { Milliseconds } from '../domain/time.js';
 
 /*
@@ -7,7 +8,7 @@ import type { Milliseconds } from '../domain/time.js';
  */
 
 /** The page shows each level with a symbol of its own, and not only with a colour. */
-export type Level = 'well' | 'busy' | 'unknown' | 'problem';
+export type Level = VerdictLevel;
 
 export interface PageAnswer {
   /** The build of pgcm that has answered. */
@@ -24,7 +25,9 @@ export interface PageView {
   readonly now: number;
   /** The time since the last checks of `pgcm status` ended. */
   readonly checkAge: Milliseconds;
-  readonly verdict: { readonly level: Level; readonly text: string };
+  readonly verdict: VerdictView;
+  /** Writes, Data and Failover, in this order. */
+  readonly answers: readonly (VerdictView & { readonly label: string })[];
   readonly primarySince: number | undefined;
   readonly members: readonly MemberView[];
   /** False without an entitlement record. Then only the cluster manager knows who may be promoted. */
@@ -37,11 +40,25 @@ export interface PageView {
   readonly operations: readonly OperationView[];
   /** Undefined unless pgcm makes backups. */
   readonly backups: BackupPicture | undefined;
-  readonly findings: Readonly<Record<'wrong' | 'unknown' | 'notes', Some<string>>>;
-  /** The names of these findings, for `pgcm explain`. */
-  readonly findingKinds: readonly string[];
+  /** The worst comes first. */
+  readonly causes: Some<CauseView>;
+  readonly notes: Some<CauseView>;
   /** The newest comes first. */
   readonly events: readonly EventView[];
+}
+
+export interface VerdictView {
+  readonly level: Level;
+  readonly text: string;
+}
+
+export interface CauseView {
+  /** Undefined for a note. */
+  readonly level: Level | undefined;
+  readonly kind: string;
+  readonly text: string;
+  readonly wayOut: string;
+  readonly consequences: readonly string[];
 }
 
 /** The beginning of a list. */

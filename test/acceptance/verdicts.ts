@@ -15,18 +15,21 @@ export async function untilAllAgree(hosts: Hosts, on: ReadmeHost): Promise<void>
   let [actual, expected]: object[] = [];
   const agree = async (): Promise<boolean> => {
     const { stdout } = await hosts.run(on, 'pgcm status --json');
-    const { well, wrong, unknown, findings } = clusterStatus.parse(Buffer.from(stdout), 'status');
+    const { well, verdict, findings } = clusterStatus.parse(Buffer.from(stdout), 'status');
     const [{ view }, metrics] = [JSON.parse(await get('page/state')) as PageAnswer, await get('metrics')];
     const samples = [
       ...metrics.matchAll(/^pgcm_findings\{kind="(.*)",level="(?:problem|unknown)".* (\d+)$/gm),
     ];
     actual = {
-      page: [view?.verdict.level === 'well', view?.findings.wrong.total, view?.findings.unknown.total],
+      page: [view?.verdict.level, view?.causes.total],
       well: /^pgcm_cluster_well (.)/m.exec(metrics)?.[1],
       kinds: samples.flatMap(([, kind = '', count]) => Array<string>(Number(count)).fill(kind)).sort(),
     };
     expected = {
-      page: [well, wrong.length, unknown.length],
+      page: [
+        verdict.level,
+        verdict.causes.filter(({ findings: [first = 0] }) => findings[first]?.level !== 'note').length,
+      ],
       well: well ? '1' : '0',
       kinds: findings.flatMap(({ kind, level }) => (level === 'note' ? [] : kind)).sort(),
     };

@@ -11,8 +11,9 @@ import type { Metric } from '../../src/domain/metrics.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import type { HostCertificate } from '../../src/domain/operations/upkeep.js';
 import { connectionMetrics } from '../../src/member/metrics/connection-metrics.js';
-import { findingMetrics, findingSamples } from '../../src/member/metrics/finding-metrics.js';
+import { findingMetrics, healthSamples } from '../../src/member/metrics/finding-metrics.js';
 import { checkupMetrics } from '../../src/member/observe/checkup-watch.js';
+import { verdictOn } from '../support/made-up-findings.js';
 import { checkupWith, MEGABYTE, memberReport, slotWith } from '../fakes/checkup.js';
 import { healthyFacts, withInspection } from '../fakes/facts.js';
 
@@ -200,7 +201,7 @@ export async function statesOf(alert: string): Promise<readonly SeenState[]> {
         ...series,
         ...seriesOf(
           'pg01',
-          findingMetrics(() => findingSamples(findings)),
+          findingMetrics(() => healthSamples(findings, verdictOn([], { findings }))),
         ),
       },
       isFound: findings.some(({ kind }) => alertFindings[alert]?.includes(kind)),

@@ -4,10 +4,10 @@ import { describe, it } from 'node:test';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { temporaryFile } from '../support/config.js';
 import { textOf } from '../support/manual.js';
-import { finding } from '../../src/domain/checks/finding.js';
 import { judge, type HealthVerdict } from '../../src/domain/checks/verdict.js';
 import { alertFindings, statesOf } from './alert-states.js';
-import { findingSamples } from '../../src/member/metrics/finding-metrics.js';
+import { finding, verdictOn } from '../support/made-up-findings.js';
+import { healthSamples } from '../../src/member/metrics/finding-metrics.js';
 
 export const needsPackages = 'test/contract/monitoring.txt';
 
@@ -40,7 +40,7 @@ const moved = {
 
 const seriesOf = ({ findings }: HealthVerdict): Series =>
   Object.fromEntries(
-    findingSamples(findings).map(({ labels = {}, value }) => [
+    healthSamples(findings, verdictOn([], { findings })).findings.map(({ labels = {}, value }) => [
       ['pg01 pgcm_findings', ...Object.entries(labels).map((label) => label.join('='))].join(' '),
       value,
     ]),

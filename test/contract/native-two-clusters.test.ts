@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { clusterList, type ClusterList } from '../../src/cli/status/clusters.js';
+import { clusterList } from '../../src/cli/status/clusters.js';
 import { parseAddress } from '../../src/domain/address.js';
 import { namespaceOf } from '../../src/domain/cluster/cluster-name.js';
 import { EtcdAdmin } from '../../src/adapters/etcd/admin.js';
@@ -16,6 +16,8 @@ import { becomeServerUser } from './server-process.js';
 becomeServerUser();
 
 type Pair = readonly [NativeMember, NativeMember];
+
+type ClusterList = ReturnType<typeof clusterList.parse>;
 
 describe('two clusters in one etcd, with similar names and the same names of members', () => {
   let site: NativeCluster;

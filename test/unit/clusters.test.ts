@@ -88,37 +88,43 @@ describe('the summary of a cluster', () => {
     proxies: { proxies: [proxyOf('app1')], problems: [] },
     seen: [{ id: 'app1', host: 'app1', since: '' }],
   };
-  const problems = (change: Partial<StoredFacts['coordination']>, more: Partial<StoredFacts> = {}): string =>
-    summaryOf({ ...healthy, coordination: { ...healthy.coordination, ...change }, ...more }).problems.join(
-      '; ',
-    );
+  function problems(change: Partial<StoredFacts['coordination']>, more: Partial<StoredFacts> = {}): string {
+    const { causes } = summaryOf({
+      ...healthy,
+      coordination: { ...healthy.coordination, ...change },
+      ...more,
+    }).verdict;
+    const all = causes.flatMap((cause) => [cause, ...cause.consequences].flatMap((alike) => alike.all));
+    return all
+      .flatMap(({ kind, hosts, level }) => (level === 'note' ? [] : [kind, ...hosts].join(' ')))
+      .join('; ');
+  }
 
   it('has no problem if a standby could take over', () => {
-    assert.deepEqual(summaryOf(healthy), {
+    const { verdict, ...summary } = summaryOf(healthy);
+    assert.equal(verdict.level, 'well');
+    assert.deepEqual(summary, {
       ...{ primary: 'pg01', members: 2, working: 2, successors: ['pg02'] },
       ...{ proxies: 1, clientsWaiting: 0, problems: [] },
     });
   });
 
   it('does not trust the topology that dead hosts have left', () => {
-    assert.match(
+    assert.equal(
       problems({ reports: [] }),
-      /^no working primary is known; .*do not report: pg01, pg02; no standby/,
+      'no-primary; no-sync-standby; member-down pg01; member-down pg02',
     );
   });
 
   it('names what prevents a failover, and the proxies in trouble', () => {
     const unfit = [reportOf('pg01'), { ...reportOf('pg02'), unfit: 'a full disk' }];
-    assert.equal(problems({ reports: unfit }), 'no standby could take over');
+    assert.equal(problems({ reports: unfit }), 'no-sync-standby');
     const failed = [reportOf('pg01'), { ...reportOf('pg02'), rehearsal: { failures: 1, unreached: [] } }];
-    assert.match(problems({ reports: failed }), /^these standbys have failed the rehearsal.*: pg02$/);
+    assert.equal(problems({ reports: failed }), 'unfit pg02');
     const unserved = [{ ...reportOf('pg01'), unserved: 'its disk hangs' }, reportOf('pg02')];
-    assert.equal(problems({ reports: unserved }), 'pg01: its disk hangs');
-    assert.match(problems({ maintenance: true }), /^maintenance mode is on/);
-    assert.match(
-      problems({}, { proxies: { proxies: [], problems: [] } }),
-      /^proxy app1: .* is not registered now/,
-    );
+    assert.equal(problems({ reports: unserved }), 'cannot-serve pg01');
+    assert.equal(problems({ maintenance: true }), 'maintenance');
+    assert.equal(problems({}, { proxies: { proxies: [], problems: [] } }), 'vanished-proxy app1');
   });
 
   it('uses the topology if another cluster manager runs PostgreSQL', () => {

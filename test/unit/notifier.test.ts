@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { plannedIn } from '../../src/checks/planned-work.js';
-import { finding, type Finding } from '../../src/domain/checks/finding.js';
+import type { Finding } from '../../src/domain/checks/finding.js';
+import { finding, verdictOn } from '../support/made-up-findings.js';
 import {
   firstNotifyState,
   type NotifyState,
@@ -82,7 +83,7 @@ describe('the notifiers of three hosts', () => {
   /** @returns what the receiver has heard meanwhile */
   async function during(seconds: number, ...found: readonly Finding[]): Promise<readonly string[]> {
     for (let passed = 0; passed < seconds; passed += 10) {
-      for (const { notifier } of hosts) notifier.see(judge(found).findings);
+      for (const { notifier } of hosts) notifier.see(judge(found).findings, verdictOn(found));
       await sleep(10_000, new AbortController().signal);
     }
     return heard.splice(0).sort();
@@ -211,6 +212,22 @@ describe('notifications', () => {
     const { findings } = judge([down('a'), finding('etcd-member-down', 'a', 'there is no failover')]);
     const body = messageOf({ event: 'problem', findings }, { host: 'b', cluster: '' }, HOOK);
     assert.match((JSON.parse(body) as Message).text, /^Also: a: there is no failover$/m);
+  });
+
+  it('show the verdict of pgcm status', () => {
+    const verdict = verdictOn([down('pg02')]);
+    const body = messageOf(
+      { event: 'problem', findings: judge([down('pg02')]).findings, verdict },
+      { host: 'b', cluster: '' },
+      HOOK,
+    );
+    const { headline, writes, data, failover } = verdict;
+    assert.deepEqual((JSON.parse(body) as Message).text.split('\n').slice(1, 5), [
+      headline.text,
+      `Writes: ${writes.text}`,
+      `Data: ${data.text}`,
+      `Failover: ${failover.text}`,
+    ]);
   });
 
   it('come from a new connection once a lost member is back', () => {

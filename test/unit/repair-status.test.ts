@@ -1,12 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { firstAnswers } from '../../src/checks/answers.js';
 import { duringPromotion } from '../../src/checks/during-promotion.js';
 import { isUpgradePause, plannedIn } from '../../src/checks/planned-work.js';
-import { busyWith, doingText, duringRepairs, isUnderRepair } from '../../src/checks/repairs.js';
-import type { ClusterStatus } from '../../src/checks/status.js';
-import { finding, notice, type Finding } from '../../src/domain/checks/finding.js';
-import { isWell, judge } from '../../src/domain/checks/verdict.js';
+import { doingText, duringRepairs, isUnderRepair } from '../../src/checks/repairs.js';
+import type { Finding } from '../../src/domain/checks/finding.js';
+import { judge } from '../../src/domain/checks/verdict.js';
+import { finding, notice, verdictOn } from '../support/made-up-findings.js';
 import type { Coordination, MemberReport } from '../../src/domain/cluster/coordination.js';
 import { operationOf } from '../support/operations.js';
 
@@ -20,24 +19,25 @@ function statusOf(change: Partial<MemberReport>, more: readonly Finding[] = []) 
   const step = { text, advances: true };
   const report = { name: 'pg03', state: 'stopped', doing: 'repairing', step, ...change } as MemberReport;
   const reports = [report];
-  const doing = [{ member: 'pg03', text: doingText(report), isRepaired: isUnderRepair(report) }];
-  return { ...judge(duringRepairs([...found, ...more], reports), plannedIn({ reports })), doing };
+  const isPlanned = plannedIn({ reports });
+  const judged = judge(duringRepairs([...found, ...more], reports, isPlanned), isPlanned);
+  const { level, cause } = verdictOn([], { ...judged, repaired: isUnderRepair(report) ? ['pg03'] : [] });
+  return { ...judged, level, cause, doing: doingText(report) };
 }
 
 describe('the status of a member that is being repaired', () => {
-  it('has its step, no advice about firewalls and no alert, but is not well', () => {
-    const status = statusOf({});
+  it('has its step, no advice about firewalls, no raw error and no alert, but is not well', () => {
+    const { findings, level, cause, doing } = statusOf({}, [finding('not-known', 'pg03', 'ENOENT')]);
     assert.deepEqual(
-      status.findings.map((one) => [one.text, one.severity]),
-      [[`pgcm is bringing this member back: ${text}`, 'none']],
+      findings.map(({ code, values, severity }) => [code, values['step'], severity]),
+      [['member-being-repaired', { text, advances: true }, 'none']],
     );
-    assert.deepEqual([busyWith(status), isWell(status)], ['pgcm is bringing back pg03', false]);
-    assert.equal(status.doing[0]?.text, `repairing (${text})`);
+    assert.deepEqual([level, cause?.code, cause?.hosts, doing], ['busy', 'work-repair', ['pg03'], text]);
   });
 
   it('alerts once the step stands still', () => {
-    const status = statusOf({ step: { text, advances: false } });
-    assert.deepEqual([status.findings[0]?.severity, busyWith(status)], ['warning', undefined]);
+    const { findings, level, doing } = statusOf({ step: { text, advances: false } });
+    assert.deepEqual([findings[0]?.severity, level, doing], ['warning', 'problem', `repairing (${text})`]);
   });
 
   it('raises no alarm while the new copy of a rebuild starts', () => {
@@ -49,9 +49,9 @@ describe('the status of a member that is being repaired', () => {
   });
 
   it('hides no other problem', () => {
-    assert.equal(busyWith(statusOf({}, [finding('member-down', 'pg02', '')])), undefined);
-    assert.equal(busyWith(statusOf({}, [finding('disk-fault', 'pg03', '')])), undefined);
-    assert.equal(busyWith(statusOf({ state: 'standby' })), undefined);
+    assert.equal(statusOf({}, [finding('member-down', 'pg02')]).level, 'problem');
+    assert.equal(statusOf({}, [finding('disk-fault', 'pg03')]).level, 'problem');
+    assert.equal(statusOf({ state: 'standby' }).level, 'problem');
   });
 });
 
@@ -62,9 +62,9 @@ describe('the status in a failover', () => {
       finding('no-answer', 'pg02', '', 'boot it'),
     ];
     assert.deepEqual(duringPromotion(all, undefined), all);
-    const [held, lost] = duringPromotion(all, 'pg01').map(({ wayOut }) => wayOut);
-    assert.match(held ?? '', /^wait .* pg01 is being promoted.*: start a primary$/);
-    assert.equal(lost, 'boot it');
+    const [held, lost] = duringPromotion(all, 'pg01');
+    const { code, hosts, values } = held?.circumstance ?? assert.fail();
+    assert.deepEqual([code, hosts, values['usual'], lost], ['under-promotion', ['pg01'], all[0], all[1]]);
   });
 });
 
@@ -74,23 +74,20 @@ describe('the status in a major upgrade', () => {
       operations: [{ kind: 'upgrade', phase, orders: [], steps: [] }],
     } as unknown as Coordination;
     const all = [finding('nobody-entitled', '', ''), finding('no-primary', '', ''), ...more];
-    return firstAnswers({
-      ...judge(all, plannedIn(known)),
-      members: [],
-      isUpgradePause: isUpgradePause(known),
-    } as unknown as ClusterStatus).data;
+    const situation = { ...judge(all, plannedIn(known)), members: [], isUpgradePause: isUpgradePause(known) };
+    return verdictOn([], situation).data.code;
   }
 
   it('sees no risk in the pause alone', () => {
-    for (const phase of ['pause', 'convert', 'start']) assert.doesNotMatch(dataIn(phase), /at risk/);
+    for (const phase of ['pause', 'convert', 'start']) assert.equal(dataIn(phase), 'data-with-job');
   });
 
   it('sees none in a problem that has nothing to do with the data', () => {
-    assert.doesNotMatch(dataIn('start', [finding('not-checked', 'pg01', '')]), /at risk/);
+    assert.equal(dataIn('start', [finding('not-checked', 'pg01', '')]), 'data-with-job');
   });
 
   it('sees a risk before the pause, or if there is another cause', () => {
-    assert.match(dataIn('rehearse'), /at risk/);
-    assert.match(dataIn('convert', [finding('bad-page', 'pg01', '')]), /at risk/);
+    assert.equal(dataIn('rehearse'), 'data-incomplete');
+    assert.equal(dataIn('convert', [finding('bad-page', 'pg01', '')]), 'data-at-risk');
   });
 });

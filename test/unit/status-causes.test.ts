@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { statusFindings } from '../../src/checks/findings/all.js';
+import { placed, statusFindings } from '../../src/checks/findings/all.js';
 import type { Facts } from '../../src/checks/observe.js';
-import { causesOf } from '../../src/domain/checks/causes.js';
-import { finding } from '../../src/domain/checks/finding.js';
+import { causesOf, hostsOf } from '../../src/domain/checks/causes.js';
+import { finding } from '../support/made-up-findings.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
-import { checkupWith, slotWith } from '../fakes/checkup.js';
+import { proxyOf } from '../fakes/proxies.js';
 import { healthyFacts, withInspection } from '../fakes/facts.js';
 
 const recordOf = (names: readonly string[]): Entitlement => ({
@@ -61,20 +61,36 @@ describe('the lack of a synchronous standby', () => {
   });
 });
 
-describe('a slot for a member that pgcm cannot look up in etcd', () => {
-  for (const oversized of [false, true])
-    it(`is not to be dropped, if it keeps ${oversized ? 'much' : 'little'} WAL`, async () => {
-      const checkup = checkupWith({ slots: [slotWith('pg04', { oversized })] }, { runsPostgres: true });
-      const facts = withInspection((await healthyFacts()).facts, 'pg03', (found) => ({ ...found, checkup }));
-      const advice = (known: Facts): string =>
-        statusFindings(known)
-          .map(({ wayOut }) => wayOut)
-          .join();
-      assert.match(advice(facts), /pg_drop_replication_slot/);
-      const withoutEtcd: Facts = {
-        ...facts,
-        coordination: { kind: 'failure', error: 'no answer', why: 'other' },
-      };
-      assert.doesNotMatch(advice(withoutEtcd), /pg_drop_replication_slot/);
-    });
+describe('the host of a proxy', () => {
+  async function hostOf(
+    proxy: string,
+    members: readonly string[],
+    others: readonly string[] = [],
+  ): Promise<string> {
+    const { facts } = await healthyFacts();
+    const [node] = facts.nodes;
+    const known: Facts = {
+      ...facts,
+      nodes: members.map((name) => ({ ...(node ?? assert.fail()), name })),
+      proxies: {
+        kind: 'answer',
+        value: { proxies: [proxy, ...others].map((id) => proxyOf(id)), problems: [] },
+      },
+    };
+    return placed([finding('vanished-proxy', proxy)], known)
+      .flatMap(hostsOf)
+      .join();
+  }
+
+  it("is a member's host only if nobody else could have that name", async () => {
+    assert.equal(await hostOf('db.example.com', ['db']), 'db');
+    assert.equal(await hostOf('db', ['db.example.com']), 'db.example.com');
+    assert.equal(await hostOf('db.west', ['db.east']), 'db.west');
+    assert.equal(await hostOf('db', ['db.east', 'db.west']), 'db');
+    assert.equal(await hostOf('db.west', ['db'], ['db.east']), 'db.west');
+  });
+
+  it('differs from a host with the same first label', () => {
+    assert.equal(causesOf([finding('member-down', 'db.east'), finding('no-answer', 'db.west')]).length, 2);
+  });
 });

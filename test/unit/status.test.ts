@@ -2,179 +2,99 @@ import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { NodeInspection } from '../../src/domain/checks/inspection.js';
-import type { NodeApi } from '../../src/domain/cluster/node-api.js';
 import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import { clusterStatus as statusRecord, historyJson, statusJson } from '../../src/cli/text/json.js';
-import { untilAborted } from '../../src/util/time/deadline.js';
 import type { JournalEntry } from '../../src/domain/operations/operation.js';
 import { pausedHostFindings } from '../../src/checks/findings/paused-hosts.js';
-import { clusterStatus, type ClusterStatus, type StatusSources as Sources } from '../../src/checks/status.js';
-import { eventsOf } from '../../src/cli/status/events.js';
-import { statusLines } from '../../src/cli/status/layout.js';
-import { plainText } from '../../src/cli/terminal/lines.js';
+import { type ClusterStatus, type StatusSources as Sources } from '../../src/checks/status.js';
 import { historyText } from '../../src/cli/text/history.js';
 import { checkupWith } from '../fakes/checkup.js';
-import { FakeEntitlements } from '../fakes/entitlements.js';
-import { FakeHistory, reportOf } from '../fakes/history.js';
-import { FakeLock } from '../fakes/lock.js';
+import { reportOf } from '../fakes/history.js';
 import { healthyTopology } from '../fakes/manager.js';
-import { FakePauseRequests } from '../fakes/pause-requests.js';
-import { FakeProxyRegistry, proxyOf } from '../fakes/proxies.js';
-import { FakeRoutes } from '../fakes/routes.js';
+import { proxyOf } from '../fakes/proxies.js';
 import { readDocument } from '../support/document.js';
-import type { HostReport } from '../../src/domain/operations/upkeep.js';
 import { awayNotice } from '../../src/domain/checks/away.js';
-import { finding, type Finding } from '../../src/domain/checks/finding.js';
+import type { Finding } from '../../src/domain/checks/finding.js';
+import { foreign, type Problem } from '../../src/domain/problems/problem.js';
+import { Statement } from '../../src/domain/checks/statements.js';
+import { finding } from '../support/made-up-findings.js';
 import type { Topology } from '../../src/domain/cluster/topology.js';
 import { EMPTY_SPEC, withMember } from '../../src/domain/operations/spec.js';
 import type { EntitlementReading } from '../../src/domain/replication/entitlement.js';
-import { isWell } from '../../src/domain/checks/verdict.js';
 import { journalEntry } from '../../src/adapters/etcd/stores/operations/operation-records.js';
+import {
+  addressOf,
+  entitlements,
+  history,
+  holder,
+  inspectionOf,
+  lock,
+  look,
+  names,
+  never,
+  nodes,
+  proxies,
+  publishNoTopology,
+  request,
+  requests,
+  routes,
+  statusText,
+  topology,
+} from '../fakes/status-cluster.js';
 
-const never = new AbortController().signal;
-const names = ['pg01', 'pg02', 'pg03'] as const;
-const addressOf = (name: string): string => `10.77.0.1${name.slice(-1)}`;
-const holder = { id: 'run-1', host: 'ops01', pid: 4711, since: '2026-01-01T00:00:00Z' };
-const request = {
-  id: 'run-1',
-  phase: 'pause',
-  release: undefined,
-  next: undefined,
-  duration: 25_000,
-  timeout: 5_000,
-} as const;
+const isWell = ({ verdict }: ClusterStatus): boolean => verdict.level === 'well';
 
-let routes: FakeRoutes;
-let lock: FakeLock;
-let requests: FakePauseRequests;
-let proxies: FakeProxyRegistry;
-let history: FakeHistory;
-let topology: PublishedTopology | undefined;
-let nodes: Record<string, NodeInspection | Error | 'hangs'>;
+/** The kind and the hosts of each finding of this level. */
+const listed = ({ findings }: ClusterStatus, level = 'problem'): readonly string[] =>
+  findings.flatMap((one) => (one.level === level ? [one.kind, ...one.hosts].join(' ') : []));
 
-beforeEach(() => {
-  routes = new FakeRoutes();
-  routes.put('10.77.0.11');
-  lock = new FakeLock();
-  requests = new FakePauseRequests(lock);
-  proxies = new FakeProxyRegistry();
-  for (const id of ['app01', 'pg01']) proxies.put(proxyOf(id));
-  history = new FakeHistory();
-  topology = {
-    systemIdentifier: '7',
-    timeline: 4,
-    members: names.map((name) => ({
-      name,
-      address: addressOf(name),
-      role: name === 'pg01' ? 'primary' : 'standby',
-      syncState: 'unknown',
-      lag: undefined,
-      up: true,
-    })),
-    primary: { state: 'up', name: 'pg01', since: '2026-01-01T21:00:00Z' },
-  };
-  nodes = Object.fromEntries(names.map((name) => [name, inspectionOf(name)]));
-});
-
-function inspectionOf(name: string, parts: Partial<NodeInspection> = {}): NodeInspection {
-  const primary = name === 'pg01';
-  const sender = { state: 'streaming', lag: 2_048, stale: undefined } as const;
-  return {
-    node: name,
-    proxy: name,
-    manager: { topology: healthyTopology(), obstacles: [], moves: [] },
-    postgres: {
-      systemIdentifier: '7',
-      inRecovery: !primary,
-      timeline: 4,
-      receiving: !primary,
-      senders: primary
-        ? [
-            { ...sender, name: 'pg02', address: addressOf('pg02'), syncState: 'sync' },
-            { ...sender, name: 'walreceiver', address: addressOf('pg03'), syncState: 'async' },
-          ]
-        : [],
-      transactions: [],
-    },
-    bouncers: [],
-    problems: [],
-    ...parts,
-  };
-}
-
-const entitlements = new FakeEntitlements();
-
-function look(signal = never, more: Partial<Sources> = {}, settle = 0): Promise<ClusterStatus> {
-  const apis = names.map((name) => ({
-    endpoint: `${name}:8080`,
-    inspect: async (_timeout: number, on: AbortSignal): Promise<NodeInspection> => {
-      const answer = nodes[name];
-      if (answer === 'hangs') await untilAborted(on);
-      if (answer instanceof Error) throw answer;
-      return answer as NodeInspection;
-    },
-  })) as unknown as readonly NodeApi[];
-  const sources = {
-    routes,
-    topology: { read: () => Promise.resolve(topology) },
-    proxies,
-    lockView: lock,
-    requests,
-    history,
-    entitlements,
-    apis,
-    ...more,
-  };
-  const timeouts = { etcd: 100, inspection: 100, settle };
-  return clusterStatus(sources, timeouts, () => new Date('2026-01-02T00:10:00Z'), signal);
-}
-
-/** The text of `pgcm status --verbose`. status-layout.test.ts has the tests of the short form. */
-function statusText(status: ClusterStatus): string {
-  return plainText(statusLines(status, { verbose: true, events: eventsOf(status.history, []) }));
-}
+const withCode = ({ findings }: ClusterStatus, code: string): readonly Finding[] =>
+  findings.filter((one) => one.code === code);
 
 describe('the status during routine work', () => {
   function managerSays(obstacles: readonly Finding[], parts: Partial<Topology> = {}): void {
     const manager = { topology: { ...healthyTopology(), ...parts }, obstacles, moves: [] };
-    nodes = Object.fromEntries(names.map((name) => [name, inspectionOf(name, { manager })]));
+    for (const name of names) nodes[name] = inspectionOf(name, { manager });
   }
   const change = (name: string, postgres: NodeInspection['postgres']): void =>
     void (nodes[name] = { ...(nodes[name] as NodeInspection), postgres });
   const restartPrimary = (): void => change('pg01', inspectionOf('pg02').postgres);
-  const text = async (more?: Partial<Sources>): Promise<string> =>
-    plainText(statusLines(await look(never, more), { verbose: false }));
-  const firstNext = async (more?: Partial<Sources>): Promise<string> =>
-    /Next: (.*)/.exec(await text(more))?.[1] ?? '';
+  /** The advice of whatever must end before the worst cause can. */
+  async function awaited(more?: Partial<Sources>): Promise<readonly Problem[] | undefined> {
+    const { circumstance } = (await look(never, more)).verdict.causes[0]?.first ?? assert.fail();
+    return circumstance?.code === 'under-maintenance'
+      ? (circumstance.values['ends'] as Problem[])
+      : undefined;
+  }
   const ofCluster = finding('maintenance', '', 'the cluster is in maintenance mode', 'run: end-all');
   const ofNode = (name: string): Finding =>
-    finding('maintenance', '', `${name} is in maintenance mode`, `run: end-${name}`);
+    finding('maintenance', name, `${name} is in maintenance mode`, `run: end-${name}`);
   const noPrimary = { primary: { kind: 'none', why: 'it runs as a standby' } } as const;
 
   it('a third node that is away is one problem with its way back, and a failover should work', async () => {
     const members = healthyTopology().members.map((one) =>
       one.name === 'pg03' ? { ...one, role: 'stopped' as const } : one,
     );
-    managerSays([awayNotice('pg03', 'in standby mode', 'run: come-back')], { members });
+    const away = awayNotice('pg03', 'in standby mode', 'run: come-back');
+    managerSays([away], { members });
     change('pg03', undefined);
-    assert.match(
-      await text(),
-      /1 problem\.[^]*Failover +should work[^]*pg03: this member is in standby mode\n +Next: run: come-back/,
+    const status = await look();
+    assert.deepEqual(
+      [listed(status), status.verdict.failover.code],
+      [['member-down pg03'], 'failover-works'],
     );
+    assert.deepEqual(withCode(status, 'member-away')[0]?.values, { away });
   });
 
   it('after a restart of the primary in maintenance, the first advice ends the maintenance', async () => {
-    for (const [obstacles, parts, command] of [
-      [[ofCluster], {}, 'end-all'],
-      [[ofCluster], noPrimary, 'end-all'],
-      [[ofNode('pg03'), ofNode('pg01')], {}, 'end-pg01'],
+    for (const [obstacles, parts] of [
+      [[ofCluster], {}],
+      [[ofCluster], noPrimary],
+      [[ofNode('pg03'), ofNode('pg01')], {}],
     ] as const) {
       managerSays(obstacles, parts);
       restartPrimary();
-      assert.equal(
-        await firstNext(),
-        `no standby is promoted during maintenance. To end it, run: ${command}`,
-      );
+      assert.deepEqual(await awaited(), obstacles.slice(-1));
     }
   });
 
@@ -182,13 +102,13 @@ describe('the status during routine work', () => {
     managerSays([ofCluster]);
     change('pg01', undefined);
     proxies.put(proxyOf('app01', { hold: { kind: 'held', why: 'no answer' } }));
-    assert.match(await firstNext(), /run: end-all$/);
+    assert.deepEqual(await awaited(), [ofCluster]);
   });
 
   it('the maintenance of another node is not blamed', async () => {
     managerSays([ofNode('pg03')]);
     restartPrimary();
-    assert.match(await firstNext(), /see the log/);
+    assert.equal(await awaited(), undefined);
   });
 
   it('the maintenance of a member is blamed if no other member may be promoted', async () => {
@@ -204,8 +124,9 @@ describe('the status during routine work', () => {
         entitlements: { read: () => Promise.resolve(reading) },
       };
     };
-    assert.match(await firstNext(entitling('pg01')), /run: pgcm maintenance off pg01$/);
-    assert.doesNotMatch(await firstNext(entitling('pg01', 'pg02')), /maintenance/);
+    const [end] = (await awaited(entitling('pg01'))) ?? [];
+    assert.deepEqual([end?.code, end?.hosts], ['under-member-maintenance', ['pg01']]);
+    assert.equal(await awaited(entitling('pg01', 'pg02')), undefined);
   });
 });
 
@@ -236,14 +157,19 @@ describe('the status of a healthy cluster', () => {
 
   it('lists a notice under "Note", and is still well', async () => {
     const checkup = checkupWith({ weakCommits: ['off for the server'] });
-    nodes = Object.fromEntries(names.map((name) => [name, inspectionOf(name, { checkup })]));
-    assert.match(statusText(await look()), /^All is well\.[^]*\nNote .*synchronous_commit is off/);
+    for (const name of names) nodes[name] = inspectionOf(name, { checkup });
+    const status = await look();
+    assert.deepEqual(
+      [isWell(status), status.verdict.causes.map(({ first }) => first.kind)],
+      [true, ['weak-commit']],
+    );
+    assert.match(statusText(status), /^Note /m);
   });
 
   it('does not report commits that wait only for a moment', async () => {
     const waiting = inspectionOf('pg01', { checkup: checkupWith({ commitsWait: 'pgcm blocks them' }) });
     nodes['pg01'] = waiting;
-    assert.match((await look(never, {}, 1)).wrong.join(), /commits wait/);
+    assert.deepEqual(listed(await look(never, {}, 1)), ['commits-wait pg01']);
     let reads = 0;
     const read = (): Promise<PublishedTopology | undefined> => {
       if ((reads += 1) === 2) nodes['pg01'] = inspectionOf('pg01');
@@ -261,9 +187,70 @@ describe('the status of a healthy cluster', () => {
     assert.equal(stale.map(({ subject }) => subject).join(), 'proxy app02');
   });
 
-  it('says how to start a PgBouncer that is stopped', async () => {
-    proxies.put(proxyOf('app01', { error: 'connect ENOENT; check that this PgBouncer runs, and more' }));
-    assert.match(statusText(await look()), /Next: .*app01.*systemctl start pgbouncer/);
+  it('does not believe a standby that calls itself streaming, if the primary hears nothing from it', async () => {
+    const { postgres } = inspectionOf('pg01');
+    const [sync, async] = postgres?.senders ?? assert.fail();
+    const manager = { topology: { ...healthyTopology(), provenRoutes: true }, obstacles: [], moves: [] };
+    const streams = async (...senders: (typeof sync)[]): Promise<unknown[]> => {
+      nodes['pg01'] = inspectionOf('pg01', {
+        manager,
+        postgres: postgres && { ...postgres, senders: senders.filter((one) => one !== undefined) },
+      });
+      const status = await look();
+      return [withCode(status, 'member-without-wal').flatMap(({ hosts }) => hosts), status.verdict.data.code];
+    };
+    const silent = sync && { ...sync, stale: 'it hangs' };
+    assert.deepEqual(await streams(silent, async), [['pg02'], 'data-on-primary-only']);
+    assert.deepEqual(await streams(), [['pg02', 'pg03'], 'data-on-primary-only']);
+    assert.deepEqual(
+      await streams(silent, sync, async && { ...async, state: 'catchup', stale: 'it lacks WAL' }),
+      [[], 'data-safe'],
+    );
+  });
+
+  it('is not sure about a primary whose pgcm is silent, while a standby streams', async () => {
+    const members = healthyTopology().members.map((one) =>
+      one.name === 'pg01' ? { ...one, online: false, role: 'unknown' as const } : one,
+    );
+    const unseen = {
+      ...healthyTopology(),
+      members,
+      provenRoutes: true,
+      primary: { kind: 'none', why: '' },
+    } as const;
+    for (const name of names)
+      nodes[name] = inspectionOf(name, { manager: { topology: unseen, obstacles: [], moves: [] } });
+    nodes['pg01'] = new PgcmError('unavailable', 'no connection');
+    const { level, cause, writes } = (await look()).verdict;
+    assert.deepEqual(
+      [level, cause?.values['code'], writes.code],
+      ['unknown', 'primary-unseen', 'writes-may-go-on'],
+    );
+  });
+
+  it('names the transaction for which a switchover waits, without its statement', async () => {
+    const { postgres } = inspectionOf('pg01');
+    const open = {
+      user: 'app',
+      database: 'app',
+      application: '',
+      address: '',
+      state: 'active',
+      query: new Statement('SELECT secret'),
+    };
+    const transactions = [
+      { ...open, pid: 7, age: 5_000 },
+      { ...open, pid: 8, age: 5 },
+    ];
+    nodes['pg01'] = inspectionOf('pg01', { postgres: postgres && { ...postgres, transactions } });
+    assert.deepEqual((await look()).findings, []);
+    lock.take(holder);
+    const status = await look();
+    assert.deepEqual(
+      status.findings.map(({ kind, hosts, values }) => [kind, hosts, values['pid'], values['user']]),
+      [['blocker', ['pg01'], 7, 'app']],
+    );
+    assert.doesNotMatch(statusJson(status), /secret/);
   });
 
   it('names pgcm remove for an offline member, but only while another one is the primary', async () => {
@@ -273,10 +260,12 @@ describe('the status of a healthy cluster', () => {
       moves: [],
       topology: { ...healthyTopology(), members, provenRoutes: true },
     } as const;
-    nodes = Object.fromEntries(names.map((name) => [name, inspectionOf(name, { manager })]));
-    assert.match(statusText(await look()), /Next: .*lost for good.*pgcm remove pg03/);
+    for (const name of names) nodes[name] = inspectionOf(name, { manager });
+    const isSpare = async (): Promise<unknown> =>
+      withCode(await look(), 'member-unreported')[0]?.values['isSpare'];
+    assert.equal(await isSpare(), true);
     nodes['pg01'] = new PgcmError('unavailable', 'no connection');
-    assert.doesNotMatch(statusText(await look()), /pgcm remove/);
+    assert.equal(await isSpare(), false);
   });
 
   it('names the members that may be promoted, if pgcm runs PostgreSQL', async () => {
@@ -316,46 +305,34 @@ describe('the status of a healthy cluster', () => {
     });
 
     it('a voter that does not answer is a problem, because the list of members still has it', async () => {
-      const { wrong } = await lookWith(['pg01', 'pg02', '!witness9']);
-      assert.match(String(wrong), /^witness9: .*does not answer.*pg01 is lost, etcd has no majority/);
+      const status = await lookWith(['pg01', 'pg02', '!witness9']);
+      assert.deepEqual(
+        [listed(status), status.verdict.failover.code],
+        [['etcd-member-down witness9'], 'failover-blocked'],
+      );
     });
 
     it("a silent voter on the primary's host is a problem too, but not for a failover", async () => {
-      const { wrong } = await lookWith(['!pg01', 'pg02', 'pg03']);
-      assert.match(String(wrong), /^pg01: this member of etcd/);
-      assert.doesNotMatch(String(wrong), /no failover/);
-    });
-
-    it('blames the host, and not etcd, if pgcm is silent there too', async () => {
-      const wrong = async (...voters: string[]): Promise<string> => String((await lookWith(voters)).wrong);
-      nodes['pg03'] = new PgcmError('unavailable', 'no connection');
-      const lost = await wrong('pg01', 'pg02', '!pg03');
-      assert.match(lost, /^pg03: this host .* does not answer.*no failover/);
-      assert.doesNotMatch(lost, /repair-etcd/);
-      assert.match(await wrong('pg01', '!pg02', 'pg03'), /^pg02: this member of etcd.*repair-etcd/);
-      assert.match(await wrong('pg01', '!pg02', '!pg03'), /pg03: this host.*pgcm recover/);
+      const status = await lookWith(['!pg01', 'pg02', 'pg03']);
+      assert.deepEqual(
+        [listed(status), status.verdict.failover.code],
+        [['etcd-member-down pg01'], 'failover-works'],
+      );
     });
 
     it("too few voters are a problem if the primary's host has one, with any cluster manager", async () => {
-      assert.match(String((await lookWith(['pg01'])).wrong), /only one voting member.*no failover/);
-      assert.match(
-        String((await lookWith(['pg01', 'pg02'], {})).wrong),
-        /only 2 voting members.*no failover/,
-      );
+      assert.deepEqual(listed(await lookWith(['pg01'])), ['etcd-majority']);
+      assert.deepEqual(listed(await lookWith(['pg01', 'pg02'], {})), ['etcd-majority']);
     });
 
     it('too few voters on other hosts are a note in a native cluster', async () => {
       const status = await lookWith(['pg02']);
-      assert.equal(isWell(status), true);
-      assert.match(String(status.notes), /only one voting member/);
+      assert.deepEqual([isWell(status), listed(status, 'note')], [true, ['etcd-majority']]);
       assert.deepEqual((await lookWith(['etcd9'], {})).notes, []);
     });
 
     it('says so if it cannot ask the voters', async () => {
-      assert.match(
-        String((await lookWith(undefined)).notes),
-        /cannot tell whether each member of etcd works/,
-      );
+      assert.deepEqual(listed(await lookWith(undefined), 'note'), ['not-checked']);
     });
   });
 
@@ -371,19 +348,17 @@ describe('the status of a healthy cluster', () => {
         ),
       },
     };
-    nodes = Object.fromEntries(names.map((name) => [name, inspectionOf(name, { manager })]));
+    for (const name of names) nodes[name] = inspectionOf(name, { manager });
     const entitle = (...who: readonly string[]): void =>
       entitlements.put({
         ...{ system: '7', counter: 1, primary: 'pg01', timeline: 4, claim: undefined, highest: 4 },
         entitled: new Map(who.map((name) => [name, 1n])),
       });
-    const why =
-      /no running member can be promoted without the loss of acknowledged commits; only these members have every acknowledged commit: pg01, pg02/;
     try {
       entitle('pg02', 'pg01');
-      assert.match((await look()).wrong.join('\n'), why);
+      assert.ok(listed(await look()).includes('nobody-entitled'));
       entitle('pg02', 'pg01', 'pg03');
-      assert.doesNotMatch((await look()).wrong.join('\n'), /every acknowledged commit/);
+      assert.ok(!listed(await look()).includes('nobody-entitled'));
     } finally {
       entitlements.put(undefined);
     }
@@ -397,7 +372,6 @@ describe('the status of a healthy cluster', () => {
     assert.match(text, /^pg02 +10\.77\.0\.12 +standby +sync +streaming +2 kB +4 +pg02:8080$/m);
     assert.match(text, /^app01 +app01 +10\.77\.0\.11 \(current\) +running +0 +1 of 1$/m);
     assert.match(text, /^ {2}01-01 00:00:00 {2}switchover pg01 -> pg02: done, paused for 2\.7 s$/m);
-    assert.match(text, /^All is well\. pg01 is the primary/);
     for (const line of text.split('\n'))
       assert.ok(line.length <= 100, `this line is longer than 100 characters: ${line}`);
   });
@@ -415,8 +389,34 @@ describe('the status of a healthy cluster', () => {
     assert.equal((json.history as { id: string }[])[0]?.id, 'run-0');
   });
 
+  it('has the verdict and the codes in JSON', async () => {
+    const members = healthyTopology().members.map((one) => ({ ...one, online: one.name !== 'pg03' }));
+    nodes['pg01'] = inspectionOf('pg01', {
+      manager: { topology: { ...healthyTopology(), members, provenRoutes: true }, obstacles: [], moves: [] },
+    });
+    nodes['pg03'] = new PgcmError('unavailable', 'no connection');
+    const { verdict, findings } = statusRecord.parse(Buffer.from(statusJson(await look())), 'status');
+    assert.deepEqual(
+      findings.map(({ code, hosts, values }) => [code, hosts, values]),
+      [
+        ['member-unreported', ['pg03'], { isSpare: true }],
+        ['inspection-unanswered', ['pg03'], { endpoint: 'pg03:8080' }],
+      ],
+    );
+    assert.deepEqual(
+      [verdict.level, verdict.cause?.values, verdict.cause?.hosts, verdict.writes.level, verdict.causes],
+      [
+        'problem',
+        { kind: 'member-down', code: 'member-unreported' },
+        ['pg03'],
+        'well',
+        [{ findings: [0], consequences: [1] }],
+      ],
+    );
+  });
+
   it('takes route.since from the switchover history if etcd has no list of members', async () => {
-    topology = undefined;
+    publishNoTopology();
     history.reports = [reportOf('b', { outcome: 'refused', status: 3 }), reportOf('a')];
     assert.equal(
       (await look()).route?.since,
@@ -431,15 +431,15 @@ describe('the status of a healthy cluster', () => {
 describe('if all nodes are still supervised by the older tool pgsql-cluster-manager', () => {
   beforeEach(() => {
     const unsupported = new PgcmError('unsupported', 'Inspect: 12 UNIMPLEMENTED');
-    nodes = Object.fromEntries(names.map((name) => [name, unsupported]));
+    for (const name of names) nodes[name] = unsupported;
   });
 
   it('no member is shown as offline, and the status advises an upgrade', async () => {
     const status = await look();
     assert.deepEqual(status.wrong, []);
-    assert.match(
-      status.unknown.join('\n'),
-      /pg01:8080, pg02:8080, pg03:8080: .*install the current pgcm supervise/,
+    assert.deepEqual(
+      withCode(status, 'inspection-unsupported').flatMap(({ hosts }) => hosts),
+      names,
     );
     assert.match(statusText(status), /^pg02 +10\.77\.0\.12 +standby /m);
     const json = readDocument(statusRecord, statusJson(status));
@@ -461,13 +461,9 @@ describe('if all nodes are still supervised by the older tool pgsql-cluster-mana
 });
 
 describe('the section "Wrong" of the status', () => {
-  const cases: readonly (readonly [string, () => void, RegExp])[] = [
-    ['a missing route', () => routes.remove(), /etcd has no address of the primary: the key does not exist/],
-    [
-      'a route that is not a valid address',
-      () => routes.putBad('"x" is no address'),
-      /etcd has no address of the primary: "x" is no address/,
-    ],
+  const cases: readonly (readonly [string, () => void, string])[] = [
+    ['a missing route', () => routes.remove(), 'no-route'],
+    ['a route that is not a valid address', () => routes.putBad('"x" is no address'), 'no-route'],
     [
       'a route that does not point to the primary',
       () => {
@@ -478,12 +474,12 @@ describe('the section "Wrong" of the status', () => {
         };
         for (const id of ['app01', 'pg01']) proxies.put(proxyOf(id, { route }));
       },
-      /clients are sent to 10\.77\.0\.13, but the primary pg01 has the address 10\.77\.0\.11/,
+      'wrong-route',
     ],
     [
       'two servers that take writes',
       () => (nodes['pg02'] = inspectionOf('pg01', { node: 'pg02' })),
-      /PostgreSQL runs as a primary on more than one member: pg01, pg02/,
+      'two-writers',
     ],
     [
       'an obstacle to a switchover',
@@ -492,7 +488,7 @@ describe('the section "Wrong" of the status', () => {
         const manager = { topology: healthyTopology(), obstacles: [obstacle], moves: [] };
         for (const name of names) nodes[name] = inspectionOf(name, { manager });
       },
-      /^cli-ban-x on pg02 \(crm_resource --clear\)$/,
+      'ban',
     ],
     [
       'a leftover request to move the primary',
@@ -501,17 +497,13 @@ describe('the section "Wrong" of the status', () => {
           manager: { topology: healthyTopology(), obstacles: [], moves: ['run-0'] },
         });
       },
-      /a request to move the primary, left by switchover run-0\b.*pgcm cleanup/,
+      'leftover-move',
     ],
-    [
-      'a leftover pause request',
-      () => requests.put(request),
-      /a request to pause all clients, left by switchover run-1\b.*pgcm cleanup/,
-    ],
+    ['a leftover pause request', () => requests.put(request), 'leftover-request'],
     [
       'a proxy that is still paused for a switchover that has ended',
       () => proxies.put(proxyOf('app01', { pause: { kind: 'paused', request: 'run-0' } })),
-      /^proxy app01 still pauses its clients for switchover run-0 .*pgcm cleanup/,
+      'leftover-pause',
     ],
     [
       'a proxy that uses an old revision of the published address',
@@ -523,42 +515,36 @@ describe('the section "Wrong" of the status', () => {
           }),
         );
       },
-      /^proxy app01: this proxy sends clients to 10\.77\.0\.11 \(revision 1\), but the published primary is 10\.77\.0\.11 \(revision 2\)/,
+      'stale-proxy app01',
     ],
     [
       'a proxy that finds no primary and holds its clients',
       () => proxies.put(proxyOf('app01', { hold: { kind: 'held', why: 'nothing listens at 10.77.0.11' } })),
-      /^proxy app01: the clients of this proxy wait, .* no primary: nothing listens at 10\.77\.0\.11 \(start a primary/,
+      'clients-held app01',
     ],
     [
       'a proxy whose clients get errors because no primary appeared within hold-timeout',
       () => proxies.put(proxyOf('app01', { hold: { kind: 'over', why: 'nothing listens at 10.77.0.11' } })),
-      /^proxy app01: the clients of this proxy get errors.*hold-timeout: nothing listens .* \(start a primary/,
+      'clients-held app01',
     ],
     [
       "a proxy's error",
       () => proxies.put(proxyOf('app01', { error: 'the template is gone' })),
-      /^proxy app01: the template is gone \(see the log of pgcm proxy on app01\)$/,
+      'stale-proxy app01',
     ],
     [
       'a proxy that could not pause',
       () =>
         proxies.put(proxyOf('app01', { pause: { kind: 'failed', request: 'run-0', error: 'it is busy' } })),
-      /^proxy app01: this proxy could not pause its clients: it is busy \(see the log of pgcm proxy on app01\)$/,
+      'pause-failed app01',
     ],
-    [
-      'a proxy that vanished',
-      () => proxies.remove('app01'),
-      /^proxy app01: .* on app01 is not registered now.*--forget-proxy app01/,
-    ],
+    ['a proxy that vanished', () => proxies.remove('app01'), 'vanished-proxy app01'],
   ];
   for (const [what, break_, expected] of cases) {
     it(`reports ${what}`, async () => {
       break_();
-      const { wrong, unknown } = await look();
-      assert.deepEqual(unknown, []);
-      assert.equal(wrong.length, 1, `exactly one problem must be reported: ${wrong.join('; ')}`);
-      assert.match(wrong[0] ?? '', expected);
+      const status = await look();
+      assert.deepEqual([listed(status), status.unknown], [[expected], []]);
     });
   }
 
@@ -575,9 +561,7 @@ describe('the section "Wrong" of the status', () => {
         text,
         new RegExp(`^app01 +app01 +10\\.77\\.0\\.11 \\(current\\) +${shown} +0 +1 of 1$`, 'm'),
       );
-      assert.match(text, /\nWrong\n {2}proxy app01: the clients of this proxy .*nothing listens/);
-      assert.doesNotMatch(text, /All is well/);
-      // The exit status of pgcm status depends on isWell().
+      assert.deepEqual(listed(status), ['clients-held app01']);
       assert.equal(isWell(status), false);
       const json = readDocument(statusRecord, statusJson(status));
       assert.equal(json.well, false);
@@ -599,12 +583,9 @@ describe('the section "Wrong" of the status', () => {
   });
 
   it('is printed with one line for each problem, and without control characters', async () => {
-    proxies.put(proxyOf('app01', { error: 'bad\u001b[31m\nthing' }));
-    const text = statusText(await look());
-    assert.match(
-      text,
-      /\nWrong\n {2}proxy app01: bad \[31m thing\n {4}Next: see the log of pgcm proxy on app01\n/,
-    );
+    const obstacles = [finding('ban', 'pg02', 'bad\u001b[31m\nthing', 'see the log')];
+    nodes['pg01'] = inspectionOf('pg01', { manager: { topology: healthyTopology(), obstacles, moves: [] } });
+    assert.match(statusText(await look()), /\nWrong\n {2}pg02: bad \[31m thing\n {4}Next: see the log\n/);
   });
 });
 
@@ -613,9 +594,8 @@ describe('the section "Not known" of the status', () => {
     nodes['pg02'] = new PgcmError('unavailable', 'pg02:8080: connection refused');
     nodes['pg03'] = 'hangs';
     const status = await look();
-    assert.equal(status.unknown.length, 2);
-    assert.match(status.unknown.join('\n'), /pg02:8080: connection refused/);
-    assert.match(status.unknown.join('\n'), /pg03:8080: no answer within 100ms/);
+    assert.deepEqual(listed(status, 'unknown'), ['no-answer pg02', 'no-answer pg03']);
+    assert.deepEqual(status.findings[0]?.values['error'], foreign('pg02:8080: connection refused'));
     assert.deepEqual([isWell(status), status.members.length], [false, 3]);
   });
 
@@ -623,18 +603,23 @@ describe('the section "Not known" of the status', () => {
     const failure = new PgcmError('unavailable', 'etcd: no member answers');
     for (const store of [routes, lock, requests, proxies, history]) store.failure = failure;
     const status = await look();
-    assert.deepEqual(status.unknown, [
-      'etcd did not return the route, the proxies, the proxies that were registered earlier, the history, ' +
-        'the failover lock, the pause request: ' +
-        'etcd: no member answers',
-    ]);
+    assert.deepEqual(
+      status.findings.map(({ code, values }) => [code, values['reads'], values['error']]),
+      [
+        [
+          'etcd-reads-failed',
+          ['route', 'proxies', 'seen', 'history', 'lock', 'request'],
+          foreign(failure.message),
+        ],
+      ],
+    );
     assert.equal(status.vanished.length, 0);
     const text = statusText(status);
     assert.match(text, /^Route {5}not known$/m);
     assert.match(text, /^Clients {3}not known$/m);
     assert.match(text, /^pg01 /m);
-    assert.match(text, /\nNot known\n.*the history.*\n {4}Next: .*systemctl status pgcm-etcd/);
-    assert.doesNotMatch(text, /All is well/);
+    assert.match(text, /\nNot known\n.*\n {4}Next: /);
+    assert.equal(status.verdict.level, 'unknown');
   });
 
   it('shows an unreadable lock as "not known" instead of "free"', async () => {
@@ -644,7 +629,8 @@ describe('the section "Not known" of the status', () => {
 
   it('includes the errors that a node hit while inspecting itself', async () => {
     nodes['pg03'] = inspectionOf('pg03', { problems: ['pacemaker: crm_mon: not found'], manager: undefined });
-    assert.deepEqual((await look()).unknown, ['pg03:8080: pacemaker: crm_mon: not found']);
+    const [{ hosts, values } = assert.fail()] = withCode(await look(), 'inspection-incomplete');
+    assert.deepEqual([hosts, (values['why'] as Problem).text], [['pg03'], 'pacemaker: crm_mon: not found']);
   });
 
   it('is not printed if SIGINT arrives before the nodes answer: the whole command fails instead', async () => {
@@ -699,73 +685,6 @@ describe('the switchover history', () => {
   });
 });
 
-describe('certificates and updates', () => {
-  const [soon, later] = ['2026-01-10T00:00:00Z', '2030-01-01T00:00:00Z'];
-  const host = (name: string, parts: Partial<HostReport>): HostReport => ({
-    name,
-    certificates: [],
-    old: [],
-    stage: '',
-    problem: '',
-    keys: [],
-    ...parts,
-  });
-  const withHosts = (...all: HostReport[]): Promise<ClusterStatus> =>
-    look(never, { hosts: { list: () => Promise.resolve(all) } });
-
-  it('each certificate that ends soon is a problem, and the CA is named once', async () => {
-    const ca = { kind: 'ca', expires: soon } as const;
-    const { wrong } = await withHosts(
-      host('pg01', {
-        certificates: [ca, { kind: 'server', expires: soon }, { kind: 'host', expires: later }],
-      }),
-      host('witness', { certificates: [ca, { kind: 'host', expires: soon }] }),
-    );
-    assert.deepEqual(
-      wrong.map((line) => line.replace(/ expires on 2026-01-10 .*/, '')),
-      ['the certificate of the CA', "PostgreSQL's own certificate on pg01", 'the certificate of witness'],
-    );
-  });
-
-  it('what a proxy really uses counts more than the last report of its host', async () => {
-    proxies.put({ ...proxyOf('app01'), certificateExpires: soon });
-    const { wrong } = await withHosts(host('app01', { certificates: [{ kind: 'host', expires: later }] }));
-    assert.match(wrong.join(), /^the certificate of app01 expires on 2026-01-10/);
-  });
-
-  it('a host that is off runs no old code', async () => {
-    nodes['pg03'] = new PgcmError('unavailable', 'no connection');
-    const { notes } = await withHosts(...['pg02', 'pg03'].map((name) => host(name, { old: ['pgbouncer'] })));
-    assert.match(notes.join('\n'), /^pg02: these services still run/m);
-  });
-
-  it('each bad or untested version is one note', async () => {
-    const status = await withHosts(
-      host('a', { versions: { pgbouncer: '1.25.2', etcd: '3.5.33' } }),
-      host('b', { versions: { pgbouncer: '1.25.2', etcd: '9.0.1' } }),
-      host('c', {}),
-    );
-    assert.ok(isWell(status));
-    assert.match(
-      status.notes.join('\n'),
-      /^a, b: PgBouncer 1\.25\.2 can lock .*\nb: pgcm is not tested with etcd 9\.0\.1/m,
-    );
-  });
-
-  it('old code is a note, with what its restart means for clients', async () => {
-    const status = await withHosts(
-      host('a', { old: ['pgbouncer'] }),
-      host('b', { old: ['pgbouncer'] }),
-      host('c', { old: ['pgcm-etcd'] }),
-    );
-    assert.ok(isWell(status));
-    assert.match(
-      status.notes.join('\n'),
-      /^a, b: .*: pgbouncer .*reconnect once\)\nc: .*: pgcm-etcd \(run: pgcm restart --pending\)$/m,
-    );
-  });
-});
-
 describe('hosts that were only paused', () => {
   const now = new Date('2026-01-02T00:10:00Z');
 
@@ -787,16 +706,9 @@ describe('hosts that were only paused', () => {
     const entries = several.map((entry) =>
       journalEntry.parse(Buffer.from(journalEntry.stored({ ...entry, text: 'other words' })), ''),
     );
-    assert.match((await look(never, { entries: Promise.resolve(entries) })).notes.join(), /3 failovers/);
-  });
-
-  it('get a note with the pauses, and with a limit above the longest', async () => {
-    const status = await look(never, { entries: Promise.resolve(several) });
-    assert.match(
-      status.notes.join(),
-      /3 failovers .* 3.0 s on pg01, 8.0 s on pg02, 1.5 s on pg01 .*pgcm config set silence-timeout=10s/,
-    );
-    assert.ok(isWell(status));
+    assert.deepEqual(listed(await look(never, { entries: Promise.resolve(entries) }), 'note'), [
+      'needless-failovers',
+    ]);
   });
 
   it('get none for one pause, after a day, for a long outage, or with a sufficient limit', () => {

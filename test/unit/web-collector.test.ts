@@ -3,7 +3,7 @@ import { afterEach, describe, it } from 'node:test';
 import { WaitTrack } from '../../src/web/collecting/wait-track.js';
 import { SwitchoverTrack } from '../../src/web/collecting/switchover-track.js';
 import { viewText } from '../../src/web/conceal.js';
-import type { PageView } from '../../src/web/view.js';
+import type { Level, PageView } from '../../src/web/view.js';
 import { reportOf } from '../fakes/history.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { WatchedCluster } from '../fakes/watched-cluster.js';
@@ -21,11 +21,13 @@ describe('the data of the web page', () => {
     await eventually(() => cluster.view !== undefined && check(cluster.view), { what: check.toString() });
     return cluster.view ?? assert.fail();
   }
-  const verdict = (text: string): Promise<PageView> => shown((view) => view.verdict.text === text);
+  const verdict = (level: Level): Promise<PageView> => shown((view) => view.verdict.level === level);
+  const kindsIn = ({ causes }: PageView): readonly string[] => causes.items.map(({ kind }) => kind);
+  const NO_MORE_CHECKS = { gap: 600_000, interval: 600_000 };
 
   it('has the zone, role, link and lag of each member', async () => {
     cluster = new WatchedCluster().start();
-    const { members, proxies } = await verdict('All is well');
+    const { members, proxies } = await verdict('well');
     assert.deepEqual(
       members.map(({ name, zone, role, link, lag }) => [name, zone, role, link, lag]),
       [
@@ -45,16 +47,17 @@ describe('the data of the web page', () => {
 
   it('follows a switchover phase by phase, and then takes the steps from its report', async () => {
     cluster = new WatchedCluster().start();
-    await verdict('All is well');
+    await verdict('well');
     const phase = (name: string): Promise<PageView> =>
       shown((view) => view.switchover?.steps.at(-1)?.name === name);
     const id = cluster.takeLock();
-    assert.equal((await phase('prepare')).verdict.text, 'A switchover is running');
+    await phase('prepare');
     cluster.ask('pause');
     await phase('pause');
     cluster.pauseProxies(4);
     const paused = await phase('migrate');
     assert.deepEqual([paused.proxies?.waiting, paused.waits.at(-1)?.clients], [8, 8]);
+    assert.equal(paused.answers[0]?.level, 'busy');
     // Whoever knows both could send requests in the name of the switchover.
     assert.doesNotMatch(viewText(paused), new RegExp(`${id}|987654`));
     cluster.promote('pg02');
@@ -66,17 +69,17 @@ describe('the data of the web page', () => {
     cluster.unlock();
     const report = reportOf(id);
     cluster.reports = [report];
-    const done = await verdict('All is well');
+    const done = await shown((view) => view.verdict.level === 'well' && view.switchover?.state === 'done');
     assert.deepEqual(done.switchover?.steps, report.steps);
     assert.equal(done.events[0]?.title, 'switchover from pg01 to pg02: done');
   });
 
   it('shows the loss of the primary at once, and leaves the members alone while clients wait', async () => {
     cluster = new WatchedCluster().start({ patience: 600_000 });
-    await verdict('All is well');
+    await verdict('well');
     cluster.losePrimary();
-    const { members } = await verdict('Clients wait for a primary');
-    assert.equal(members[0]?.level, 'problem');
+    const { members, answers } = await verdict('problem');
+    assert.deepEqual([members[0]?.level, answers[0]?.level], ['problem', 'problem']);
     const { inspections } = cluster;
     await stays(() => cluster.inspections === inspections, 400);
     cluster.promote('pg02');
@@ -84,26 +87,50 @@ describe('the data of the web page', () => {
     await shown((view) => view.members[0]?.role === 'offline' && view.members[1]?.role === 'primary');
   });
 
+  it('stays red after a failover until a check has seen the new primary', async () => {
+    cluster = new WatchedCluster().start(NO_MORE_CHECKS);
+    await verdict('well');
+    cluster.losePrimary();
+    cluster.promote('pg02');
+    cluster.resumeProxies();
+    const view = await shown(({ proxies }) => proxies?.items[0]?.target === 'pg02');
+    assert.deepEqual(
+      [view.verdict.level, kindsIn(view), view.members[0]?.role],
+      ['problem', ['no-primary'], 'unknown'],
+    );
+  });
+
+  it('has no good verdict from a check that is older than a change in etcd', async () => {
+    cluster = new WatchedCluster().start(NO_MORE_CHECKS);
+    await verdict('well');
+    cluster.coordination.set({ ...cluster.coordination.value, maintenance: true });
+    const { answers } = await verdict('unknown');
+    assert.deepEqual(
+      answers.map(({ level }) => level),
+      ['unknown', 'unknown', 'unknown'],
+    );
+  });
+
   it('goes on checking if clients wait for long', async () => {
     cluster = new WatchedCluster().start({ patience: 50 });
-    await verdict('All is well');
+    await verdict('well');
     cluster.losePrimary();
-    await shown(({ findings }) => findings.wrong.items.some((text) => text.includes('finds no primary')));
+    await shown((view) => kindsIn(view).includes('member-down'));
   });
 
   it('does not pass off the last news from etcd as current', async () => {
     cluster = new WatchedCluster().start();
-    await verdict('All is well');
+    await verdict('well');
     cluster.takeLock();
-    await verdict('A switchover is running');
+    await shown(({ switchover }) => switchover?.state === 'running');
     cluster.isEtcdDown = true;
-    const { proxies, switchover, members } = await verdict('This host cannot read from etcd');
+    const { proxies, switchover, members } = await shown((view) => kindsIn(view).includes('etcd-silent'));
     assert.deepEqual([proxies, switchover, members[0]?.role], [undefined, undefined, 'primary']);
   });
 
   it('never says that all is well beside a proxy in trouble, even before the next checks', async () => {
-    cluster = new WatchedCluster().start({ gap: 600_000, interval: 600_000 });
-    await verdict('All is well');
+    cluster = new WatchedCluster().start(NO_MORE_CHECKS);
+    await verdict('well');
     cluster.changeProxies(() => ({ error: 'RELOAD has failed' }));
     const view = await shown(({ proxies }) => proxies?.counts.failing === 2);
     assert.equal(view.verdict.level, 'problem');
@@ -122,7 +149,7 @@ describe('the data of the web page', () => {
       }),
     ];
     cluster.coordination.set({ ...cluster.coordination.value, operations });
-    const view = await verdict('Running: config set archive_command');
+    const view = await shown(({ operations: shownOnes }) => shownOnes.length > 0);
     assert.deepEqual(view.operations[0]?.steps, ['trying the change on pg02']);
     assert.doesNotMatch(viewText(view), /hunter2/);
   });
@@ -131,7 +158,8 @@ describe('the data of the web page', () => {
     const ids = Array.from({ length: 1_000 }, (_, i) => `app${i}`);
     cluster = new WatchedCluster(undefined, ids).start();
     cluster.changeProxies((_, i) => (i >= 400 ? { error: 'RELOAD has failed' } : {}));
-    const view = await verdict('600 problems');
+    const view = await verdict('problem');
+    assert.deepEqual(kindsIn(view), ['stale-proxy']);
     const { total, counts, items } = view.proxies ?? assert.fail();
     assert.deepEqual([total, counts.failing, counts.serving, items[0]?.id], [1_000, 600, 400, 'app400']);
     assert.ok(viewText(view).length < 20_000);
@@ -139,12 +167,18 @@ describe('the data of the web page', () => {
 });
 
 describe('what the web page remembers', () => {
-  it('forgets a holder of the lock that leaves no report, such as pgcm cleanup', () => {
-    const track = new SwitchoverTrack();
-    track.see({ lock: { holder: undefined, revision: 1n, key: '' } }, 0);
-    track.see({}, 100);
-    assert.equal(track.view([], 200)?.state, 'ending');
-    assert.equal(track.view([], 60_000), undefined);
+  it('waits for the report of a switchover, but forgets a holder of the lock that has paused nobody, such as pgcm cleanup', () => {
+    const cluster = new WatchedCluster();
+    const stateAfter = (at: number): string | undefined => {
+      const track = new SwitchoverTrack();
+      track.see({ lock: cluster.lock.value, request: cluster.request.value }, 0);
+      track.see({}, 100);
+      return track.view([], at)?.state;
+    };
+    cluster.takeLock();
+    assert.equal(stateAfter(100), undefined);
+    cluster.ask('pause');
+    assert.deepEqual([stateAfter(200), stateAfter(60_000)], ['ending', undefined]);
   });
 
   it('does not guess the old primary of a switchover that began before the page was opened', () => {

@@ -2,7 +2,8 @@ import type { Milliseconds } from '../../domain/time.js';
 import { blockedReplayFindings } from '../blocked-replay.js';
 import { cutWorkFindings } from '../cut-work.js';
 import { wraparoundFindings } from '../horizon.js';
-import { memberFindings } from '../members.js';
+import { isSameName } from '../absence.js';
+import { memberFindings, membersOf } from '../members.js';
 import { primaryNode, topologyOf, valueOf, type Facts } from '../observe.js';
 import { accessFindings } from './access.js';
 import { badBackupFindings, badPageFindings } from './bad-pages.js';
@@ -57,7 +58,8 @@ import { majorityFindings } from './majority.js';
 import { failoverFindings, rehearsalFindings } from './rehearsal.js';
 import { rowOf } from '../../domain/checks/finding-kinds.js';
 import { levelOf } from '../../domain/checks/verdict.js';
-import { asNotice, finding, type Finding } from '../../domain/checks/finding.js';
+import type { PlacedFinding } from '../../domain/checks/causes.js';
+import { asNotice, weighed, type Finding } from '../../domain/checks/finding.js';
 import { notifyFindings } from '../../domain/checks/notifications.js';
 import { poolWaitFindings } from '../pool-waits.js';
 import { leftSlotFindings } from '../slots.js';
@@ -99,7 +101,7 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     ...vanishedFindings(facts),
     ...blockerFindings(facts, options),
     ...closedSessionFindings(facts),
-    ...brokenEndpointFindings(facts),
+    ...brokenEndpointFindings(facts).map(ofProxy),
     ...lostBackupFindings(facts, target),
     ...cutWorkFindings(facts),
     ...(target === undefined || options.isOutage === true ? [] : lostSlotFindings(facts, target)),
@@ -153,11 +155,6 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     if (role === 'primary' || (barred === undefined && (syncState === 'sync' || asyncTargets === true)))
       spare.delete(name);
   const ofMembers = memberFindings(facts);
-  const proxies = [
-    ...proxyFindings(facts, isLeftover),
-    ...failedPauseFindings(facts),
-    ...vanishedFindings(facts),
-  ];
   return [
     ...routeFindings(facts),
     ...managerFindings(facts),
@@ -171,14 +168,14 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     ...failoverFindings(facts),
     ...leftovers(facts, isLeftover),
     // A proxy that is gone may be harmless in a switchover, but its clients would miss the next failover.
-    ...proxies.map(({ kind, subject, text, wayOut }) => finding(kind, `proxy ${subject}`, text, wayOut)),
-    ...brokenEndpointFindings(facts),
-    ...fullEndpointFindings(facts),
+    ...proxyTrouble(facts, isLeftover),
+    ...vanishedFindings(facts).map((one) => ofProxy(weighed(one, one.kind))),
+    ...[...brokenEndpointFindings(facts), ...fullEndpointFindings(facts)].map(ofProxy),
     ...publicEndpointFindings(facts),
     ...absentAddressFindings(facts),
     ...healthCheckFindings(facts),
     ...poolFindings(facts),
-    ...poolWaitFindings(facts),
+    ...poolWaitFindings(facts).map(ofProxy),
     ...oldBouncerFindings(facts),
     ...packetRuleFindings(facts),
     ...needsSessionFindings(facts),
@@ -195,6 +192,31 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
       ? []
       : [{ ...withEndOfMaintenance(one, facts), weight: isNote ? 'notice' : 'forbids' }];
   });
+}
+
+const ofProxy = (found: Finding): PlacedFinding => ({
+  ...found,
+  subject: `proxy ${found.hosts.join(', ')}`,
+  isOfProxy: true,
+});
+
+/** What the registered proxies report about themselves. */
+export function proxyTrouble(facts: Facts, isLeftover = hasEnded(facts)): readonly Finding[] {
+  return [...proxyFindings(facts, isLeftover), ...failedPauseFindings(facts)].map((one) =>
+    ofProxy(weighed(one, one.kind)),
+  );
+}
+
+/** A proxy or a member of etcd is named after its host, perhaps with another form of the name than the member has. */
+export function placed(findings: readonly Finding[], facts: Facts): readonly PlacedFinding[] {
+  const members = membersOf(facts).map(({ name }) => name);
+  const proxies = [...(valueOf(facts.proxies)?.proxies ?? []), ...(valueOf(facts.seen) ?? [])];
+  const machineOf = (host: string): string => {
+    const [member, another] = members.filter((name) => isSameName(name, host));
+    if (member === undefined || another !== undefined) return host;
+    return proxies.some(({ id }) => isSameName(id, member) && !isSameName(id, host)) ? host : member;
+  };
+  return findings.map((one) => ({ ...one, machines: one.hosts.map(machineOf) }));
 }
 
 /** A running switchover holds the failover lock. So it has ended if the lock is free, or if another one holds it. */

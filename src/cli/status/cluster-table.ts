@@ -1,39 +1,38 @@
 import { paragraphs, type Line } from '../terminal/lines.js';
-import { counted, plain } from '../text/format.js';
+import { counted, LONGEST_ENTRY, plain, plainUpTo } from '../text/format.js';
 import type { ClusterList, ListedCluster } from './clusters.js';
-import { problemLines, eachAlone } from './problems.js';
+import { problemLines, TONES } from './problems.js';
 import { table } from './tables.js';
-import { finding } from '../../domain/checks/finding.js';
+import { LEVELS } from '../../domain/checks/verdict.js';
+import { BEGINNINGS } from '../../domain/problems/judge/verdict.js';
 
 /** The text of `pgcm status --all`. */
 export function clusterLines({ clusters, complete }: ClusterList): readonly Line[] {
   const heads = ['CLUSTER', 'PRIMARY', 'MEMBERS', 'FAILOVER TO', 'PROXIES', 'WAITING', 'PROBLEMS'];
   const rows = clusters.map((one) => ({
     cells: cellsOf(one),
-    tone: one.problems.length === 0 ? undefined : ('bad' as const),
+    tone: one.verdict.level === 'well' ? undefined : TONES[one.verdict.level],
   }));
-  const problems = clusters.flatMap((one) => {
-    const subject = labelOf(one);
-    const wayOut = 'run on a host of that cluster: pgcm status';
-    return one.problems.map((text) => finding('not-known', subject, text, wayOut));
-  });
   return paragraphs(
-    [verdictOf(clusters)],
+    [firstLine(clusters)],
     rows.length === 0 ? [] : table(heads, rows),
-    problemLines({ title: 'Wrong', tone: 'bad' }, eachAlone(problems)),
+    ...clusters.flatMap((one) => problemLines(one.verdict.causes, ` in ${labelOf(one)}`)),
     complete
       ? []
       : [{ text: 'Clusters may be missing: this etcd user may not read all keys.', tone: 'doubtful' }],
   );
 }
 
-function verdictOf(clusters: readonly ListedCluster[]): Line {
-  const troubled = clusters.filter(({ problems }) => problems.length > 0);
+function firstLine(clusters: readonly ListedCluster[]): Line {
+  const sorted = LEVELS.flatMap((level) => clusters.filter(({ verdict }) => verdict.level === level));
+  const [worst] = sorted;
+  if (worst === undefined) return { text: 'This etcd has no cluster. Check etcd-endpoints.', tone: 'bad' };
+  const { level, cause } = worst.verdict;
   const all = counted(clusters.length, 'cluster');
-  if (clusters.length === 0) return { text: 'This etcd has no cluster. Check etcd-endpoints.', tone: 'bad' };
-  return troubled.length === 0
-    ? { text: `etcd shows no problem in ${all}.`, tone: 'good' }
-    : { text: `Not well: etcd shows problems in ${troubled.length} of ${all}.`, tone: 'bad' };
+  if (cause === undefined) return { text: `etcd shows no problem in ${all}.`, tone: 'good' };
+  const troubled = sorted.filter(({ verdict }) => verdict.level !== 'well').length;
+  const text = `${BEGINNINGS[level]} in ${labelOf(worst)}, ${cause.text}. etcd shows problems in ${troubled} of ${all}.`;
+  return { text: plainUpTo(LONGEST_ENTRY, text), tone: TONES[level] };
 }
 
 function labelOf({ name, namespace }: ListedCluster): string {

@@ -3,21 +3,21 @@ import type { Config } from '../../config/options.js';
 import { clusterIn } from '../../domain/cluster/cluster-name.js';
 import type { Log } from '../../domain/log.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { briefVerdict, shownProblem } from '../text/json.js';
 import { count, date, flag, JsonRecord, list, object, text } from '../../adapters/etcd/stores/json-record.js';
 import { findNamespaces } from '../../adapters/etcd/stores/namespaces.js';
-import { observe, silentInEtcd } from '../../checks/observe.js';
+import { etcdGaps, observe } from '../../checks/observe.js';
 import { statusSources } from '../../daemons/status-sources.js';
 import { MOST_STRETCH } from '../../adapters/etcd/client/pace.js';
 import { multipliedBy } from '../../util/time/limits.js';
 
 /** Reads what `pgcm status --all` shows. */
 
-export interface ListedCluster {
+export interface ListedCluster extends Pick<ClusterSummary, 'problems' | 'verdict'> {
   readonly name: string | undefined;
   readonly namespace: string;
   /** Undefined if the keys of the cluster could not be read. */
-  readonly summary: Omit<ClusterSummary, 'problems'> | undefined;
-  readonly problems: readonly string[];
+  readonly summary: Omit<ClusterSummary, 'problems' | 'verdict'> | undefined;
 }
 
 export interface ClusterList {
@@ -51,20 +51,15 @@ export async function listClusters(
       { etcd: multipliedBy(config['etcd-timeout'], MOST_STRETCH), inspection: 0 },
       signal,
     );
-    const silent = silentInEtcd(facts);
-    const { problems, ...summary } = summarise(facts, Date.now());
-    return {
-      name,
-      namespace,
-      ...(silent.length > 0 ? { summary: undefined, problems: silent } : { summary, problems }),
-    };
+    const { problems, verdict, ...summary } = summarise(facts, Date.now());
+    return { name, namespace, problems, verdict, summary: etcdGaps(facts).length > 0 ? undefined : summary };
   };
   const clusters = await Promise.all(found.map(read));
   return { takenAt: new Date().toISOString(), complete: isComplete, clusters };
 }
 
 export function exitStatusOf({ clusters }: ClusterList): number {
-  return clusters.length > 0 && clusters.every(({ problems }) => problems.length === 0) ? 0 : 1;
+  return clusters.length > 0 && clusters.every(({ verdict }) => verdict.level === 'well') ? 0 : 1;
 }
 
 const cluster = object({
@@ -85,10 +80,11 @@ const cluster = object({
     .optional()
     .meta({ description: 'Missing if the keys of the cluster could not be read.' }),
   problems: list(text(2_000, ''), 100, 'The problems that etcd shows.'),
+  verdict: object(briefVerdict).meta({ description: 'The verdict on what etcd shows.' }),
 });
 
 /** The output of `pgcm status --all --json`. */
-export const clusterList = new JsonRecord<ClusterList>(
+export const clusterList = new JsonRecord(
   'list of clusters',
   16_000_000,
   object({
@@ -97,3 +93,11 @@ export const clusterList = new JsonRecord<ClusterList>(
     clusters: list(cluster, 10_000, 'The clusters, sorted by their namespace.'),
   }),
 );
+
+export function clustersJson(found: ClusterList): string {
+  const clusters = found.clusters.map((one) => {
+    const { level, cause } = one.verdict;
+    return { ...one, verdict: { level, cause: cause && shownProblem(cause) } };
+  });
+  return clusterList.serialise({ ...found, clusters });
+}

@@ -37,7 +37,7 @@ function switchoverText({ from, to, outcome, pause }: SwitchoverReport): string 
 }
 
 export function eventText({ at, text }: ClusterEvent, now: string): string {
-  return `${age(at, now)} ago: ${plain(text)}`;
+  return `${age(at, now)} ago: ${text}`;
 }
 
 export function eventLines(events: readonly ClusterEvent[] | undefined): readonly Line[] {

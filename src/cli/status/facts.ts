@@ -1,45 +1,42 @@
 import type { ClusterStatus } from '../../checks/status.js';
-import { cut, type Line } from '../terminal/lines.js';
+import type { Line } from '../terminal/lines.js';
 import { age, counted, LONGEST_ENTRY, plainUpTo } from '../text/format.js';
 import { eventText, type ClusterEvent } from './events.js';
 import { isServing } from './tables.js';
-import { clientsWaiting, waitText } from './verdict.js';
+import { waitText } from '../../domain/problems/judge/verdict.js';
 import { describeCertificate } from '../../domain/operations/upkeep.js';
-import { isWell } from '../../domain/checks/verdict.js';
-import { firstAnswers } from '../../checks/answers.js';
+import { isRunningJob, labelledAnswers } from '../../domain/checks/verdict.js';
 import { describeAlike, type Cause } from '../../domain/checks/causes.js';
 import { describeFinding, type Finding } from '../../domain/checks/finding.js';
 
 /** The lines with a label. */
 
-const WIDTH = { well: 80, troubled: 100 } as const;
+interface LabelledLine extends Line {
+  readonly label: string;
+}
 
-function fact(label: string, text: string): Line {
-  return { text: `${label.padEnd(10)}${plainUpTo(LONGEST_ENTRY, text)}` };
+function fact(label: string, text: string): LabelledLine {
+  return { label, text: `${label.padEnd(10)}${plainUpTo(LONGEST_ENTRY, text)}` };
 }
 
 /** "All is well" answers all of these. */
-export function answerFacts(status: ClusterStatus): readonly Line[] {
-  if (isWell(status)) return [];
-  const { writes, data, failover, isFailoverBlocked } = firstAnswers(status);
-  const successors =
-    status.entitled === undefined ? '' : `; ${successorsText(status.entitled, status, isFailoverBlocked)}`;
-  return [fact('Writes', writes), fact('Data', data), fact('Failover', failover + successors)];
+export function answerFacts({ verdict }: ClusterStatus): readonly LabelledLine[] {
+  return verdict.level === 'well'
+    ? []
+    : labelledAnswers(verdict).map(([label, { text }]) => fact(label, text));
 }
 
-export function mainFacts(status: ClusterStatus): readonly Line[] {
-  const { entitled, lock } = status;
+export function mainFacts(status: ClusterStatus): readonly LabelledLine[] {
+  const { verdict, lock } = status;
   return [
-    ...(entitled === undefined || !isWell(status)
-      ? []
-      : [fact('Failover', successorsText(entitled, status))]),
+    ...(verdict.level === 'well' && verdict.successors ? [fact('Failover', verdict.successors.text)] : []),
     fact('Clients', clientsText(status)),
     ...backupFacts(status),
     ...(typeof lock === 'object' ? [fact('Running', holderText(lock, status.takenAt))] : []),
   ];
 }
 
-function backupFacts({ backups, takenAt }: ClusterStatus): readonly Line[] {
+function backupFacts({ backups, takenAt }: ClusterStatus): readonly LabelledLine[] {
   if (backups === undefined) return [];
   const ago = (time: string | undefined): string =>
     time === undefined ? 'never' : `${age(time, backups.primaryTime ?? takenAt)} ago`;
@@ -56,16 +53,12 @@ function backupFacts({ backups, takenAt }: ClusterStatus): readonly Line[] {
 export function lastEventFact(
   events: readonly ClusterEvent[] | undefined,
   status: ClusterStatus,
-): readonly Line[] {
-  const width = isWell(status) ? WIDTH.well : WIDTH.troubled;
+): readonly LabelledLine[] {
   const [last] = events ?? [];
-  return last === undefined ? [] : [cut(fact('Latest', eventText(last, status.takenAt)), width)];
+  return last === undefined ? [] : [fact('Latest', eventText(last, status.takenAt))];
 }
 
-export const isRunningJob = ({ kind, isRunning = false }: Finding): boolean =>
-  isRunning || kind === 'turn' || kind === 'ca-change' || kind === 'moving';
-
-export function noteFacts(notes: readonly Cause<Finding>[]): readonly Line[] {
+export function noteFacts(notes: readonly Cause<Finding>[]): readonly LabelledLine[] {
   return notes.map((note) => {
     const line = describeFinding({ ...note.first, subject: '', text: describeAlike(note) });
     return { ...fact(isRunningJob(note.first) ? 'Running' : 'Note', line), tone: 'doubtful' };
@@ -73,17 +66,17 @@ export function noteFacts(notes: readonly Cause<Finding>[]): readonly Line[] {
 }
 
 /** Names the findings in the order in which the status shows them. */
-export function explainFact(causes: readonly Cause<Finding>[]): readonly Line[] {
+export function explainFact(causes: readonly Cause<Finding>[]): readonly LabelledLine[] {
   const kinds = new Set(causes.map(({ first }) => first.kind));
   return kinds.size === 0 ? [] : [{ ...fact('Help', `pgcm explain ${[...kinds].join(' ')}`), tone: 'faint' }];
 }
 
-export function withJobsTogether(facts: readonly Line[]): readonly Line[] {
-  const jobs = facts.filter(({ text }) => text.startsWith(fact('Running', '').text));
+export function withJobsTogether(facts: readonly LabelledLine[]): readonly LabelledLine[] {
+  const jobs = facts.filter(({ label }) => label === 'Running');
   return facts.flatMap((line) => (line === jobs[0] ? jobs : jobs.includes(line) ? [] : [line]));
 }
 
-export function verboseFacts(status: ClusterStatus): readonly Line[] {
+export function verboseFacts(status: ClusterStatus): readonly LabelledLine[] {
   const {
     lock,
     request,
@@ -115,24 +108,12 @@ export function verboseFacts(status: ClusterStatus): readonly Line[] {
   ];
 }
 
-function successorsText(entitled: readonly string[], { members }: ClusterStatus, isBlocked = false): string {
-  const successors = entitled.flatMap((name) => {
-    const { online, role } = members.find((member) => member.name === name) ?? {};
-    if (online === false) return [`${name} (offline)`];
-    if (role === 'primary') return [];
-    return [role === 'stopped' ? `${name} (stopped)` : name];
-  });
-  if (isBlocked && successors.length > 0)
-    return `once that is fixed, it would go to ${successors.join(' or ')}`;
-  return `${successors.join(' or ') || 'no standby'} may be promoted`;
-}
-
 function clientsText(status: ClusterStatus): string {
   const { proxies, vanished, route, members } = status;
   if (proxies === undefined) return 'not known';
   const all = proxies.length + vanished.length;
   if (all === 0) return 'no proxy is registered';
-  const waits = waitText(clientsWaiting(status));
+  const waits = waitText(proxies.reduce((sum, proxy) => sum + proxy.clientsWaiting, 0));
   if (route === undefined) return `${counted(all, 'proxy', 'proxies')}, and ${waits}`;
   const serving = proxies.filter((proxy) => isServing(proxy, status)).length;
   const share = `${serving === all ? '' : `${serving} of `}${counted(all, 'proxy', 'proxies')}`;

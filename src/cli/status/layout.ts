@@ -4,7 +4,6 @@ import { LONGEST_ENTRY, plainUpTo } from '../text/format.js';
 import { eventLines, type ClusterEvent } from './events.js';
 import {
   explainFact,
-  isRunningJob,
   lastEventFact,
   mainFacts,
   noteFacts,
@@ -12,14 +11,9 @@ import {
   answerFacts,
   withJobsTogether,
 } from './facts.js';
-import { problemLines, eachAlone } from './problems.js';
+import { problemLines, eachAlone, TONES } from './problems.js';
 import { memberTable, proxyTable } from './tables.js';
-import { verdict } from './verdict.js';
-import { isDueToPlannedWork, isWell, type JudgedFinding } from '../../domain/checks/verdict.js';
-import { rowOf } from '../../domain/checks/finding-kinds.js';
-import { causesOf, seemsLost } from '../../domain/checks/causes.js';
-import { isIdleText } from '../../domain/cluster/doing.js';
-import { busyWith } from '../../checks/repairs.js';
+import { seemsLost } from '../../domain/checks/causes.js';
 
 export interface Layout {
   readonly verbose: boolean;
@@ -43,51 +37,24 @@ export function statusLines(
   status: ClusterStatus,
   { verbose, events, isUnconfigured }: Layout,
 ): readonly Line[] {
-  const { route, members, proxies = [] } = status;
+  const { route, members, proxies = [], verdict } = status;
   const isEmpty = route === undefined && members.length + proxies.length === 0;
   if (isUnconfigured === true && isEmpty && !verbose) return NOT_SET_UP;
   const facts = [...mainFacts(status), ...(verbose ? verboseFacts(status) : lastEventFact(events, status))];
-  const urgent = pointingToJob(status.findings).sort((a, b) => rankOf(a) - rankOf(b));
-  const causes = verbose ? eachAlone(urgent) : causesOf(urgent);
-  const of = (level: JudgedFinding['level']): typeof causes =>
-    causes.filter(({ first }) => first.level === level);
+  const causes = verbose ? eachAlone(verdict.causes) : verdict.causes;
+  const notes = causes.filter(({ standing }) => standing === 'note');
   return paragraphs(
-    [verdict(status, of('problem').length), ...answerFacts(status)],
-    problemLines(
-      busyWith(status) === undefined
-        ? { title: 'Wrong', tone: 'bad' }
-        : { title: 'Meanwhile', tone: 'doubtful' },
-      of('problem'),
-    ),
-    problemLines({ title: 'Not known', tone: 'doubtful' }, of('unknown')),
+    [
+      { text: plainUpTo(LONGEST_ENTRY, verdict.headline.text), tone: TONES[verdict.level] },
+      ...answerFacts(status),
+    ],
+    ...problemLines(causes),
     memberTable(status, verbose),
-    withJobsTogether([
-      ...facts,
-      ...noteFacts(of('note')),
-      ...explainFact([...of('problem'), ...of('unknown'), ...of('note')]),
-    ]),
+    withJobsTogether([...facts, ...noteFacts(notes), ...explainFact(causes)]),
     doingLines(status, verbose),
     proxyTable(status, verbose),
     verbose ? eventLines(events?.slice(0, VERBOSE_EVENTS)) : [],
   );
-}
-
-function pointingToJob(findings: readonly JudgedFinding[]): JudgedFinding[] {
-  const hasJob = findings.some((one) => one.level === 'note' && isRunningJob(one));
-  return findings.map((one) =>
-    hasJob && isDueToPlannedWork(one) && !one.wayOut.startsWith('wait')
-      ? {
-          ...one,
-          wayOut: `wait for the running job (see below)${one.wayOut && `. If it is stuck, ${one.wayOut}`}`,
-        }
-      : one,
-  );
-}
-
-function rankOf({ kind, level, severity }: JudgedFinding): number {
-  if (level === 'note') return 3;
-  if (kind === 'moving' || rowOf(kind).harms === 'writes') return 0;
-  return severity === 'critical' ? 1 : 2;
 }
 
 /** If all is well, the table of members says enough about the primary and the streaming standbys. */
@@ -95,9 +62,13 @@ function doingLines(status: ClusterStatus, verbose: boolean): readonly Line[] {
   const isAtRest = (member: string): boolean =>
     status.members.some(({ name, role, streaming }) => name === member && (role === 'primary' || streaming));
   const shown = status.doing.filter(
-    ({ member, text }) =>
+    ({ member, isIdle = false }) =>
       verbose ||
-      !(isIdleText(text) || seemsLost(member, status.findings) || (isWell(status) && isAtRest(member))),
+      !(
+        isIdle ||
+        seemsLost(member, status.findings) ||
+        (status.verdict.level === 'well' && isAtRest(member))
+      ),
   );
   if (shown.length === 0) return [];
   return [

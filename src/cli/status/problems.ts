@@ -1,22 +1,32 @@
-import { describeAlike, type Cause } from '../../domain/checks/causes.js';
-import type { Finding } from '../../domain/checks/finding.js';
-import { cut, type Line, type Tone } from '../terminal/lines.js';
+import { describeAlike } from '../../domain/checks/causes.js';
+import type { VerdictCause } from '../../domain/checks/verdict.js';
+import type { Line } from '../terminal/lines.js';
 import { LONGEST_ENTRY, plainUpTo } from '../text/format.js';
 
-const CONSEQUENCE_WIDTH = 100;
+export const TONES = { problem: 'bad', unknown: 'doubtful', busy: 'doubtful', well: 'good' } as const;
 
-export const eachAlone = <F extends Finding>(findings: readonly F[]): readonly Cause<F>[] =>
-  findings.map((first) => ({ first, all: [first], consequences: [] }));
+const TITLES = { problem: 'Wrong', unknown: 'Not known', busy: 'Meanwhile' } as const;
+
+export const eachAlone = (causes: readonly VerdictCause[]): readonly VerdictCause[] =>
+  causes
+    .flatMap((cause) => [cause, ...cause.consequences].flatMap(({ all }) => all))
+    .map((first) => ({ first, all: [first], consequences: [], standing: first.standing }));
+
+/** One paragraph for each standing, except for the notes. */
+export const problemLines = (causes: readonly VerdictCause[], where = ''): readonly (readonly Line[])[] =>
+  (['problem', 'unknown', 'busy'] as const).map((level) =>
+    paragraph(
+      { text: TITLES[level] + where, tone: TONES[level] },
+      causes.filter(({ standing }) => standing === level),
+    ),
+  );
 
 /** Each cause on one line, and below it what to do and what follows. Causes that share their advice have it once. */
-export function problemLines(
-  { title, tone }: { readonly title: string; readonly tone: Tone },
-  causes: readonly Cause<Finding>[],
-): readonly Line[] {
+function paragraph(title: Line, causes: readonly VerdictCause[]): readonly Line[] {
   if (causes.length === 0) return [];
   const entry = (indent: string, text: string): string => indent + plainUpTo(LONGEST_ENTRY, text);
   return [
-    { text: title, tone },
+    title,
     ...causes.flatMap((cause, at): readonly Line[] => {
       const { wayOut } = cause.first;
       const isShared = wayOut === causes[at + 1]?.first.wayOut && cause.consequences.length === 0;
@@ -25,9 +35,10 @@ export function problemLines(
         ...(wayOut === '' || isShared
           ? []
           : [{ text: entry('    Next: ', wayOut), tone: 'advice' } as const]),
-        ...cause.consequences.map((one) =>
-          cut({ text: entry('    Also: ', describeAlike(one)), tone: 'faint' }, CONSEQUENCE_WIDTH),
-        ),
+        ...cause.consequences.map((one): Line => ({
+          text: entry('    Also: ', describeAlike(one)),
+          tone: 'faint',
+        })),
       ];
     }),
   ];

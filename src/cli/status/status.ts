@@ -5,7 +5,7 @@ import type { Command } from '../context.js';
 import { apiIdentity, openEtcd } from '../../daemons/parts.js';
 import { lostHostText } from '../../operations/recovery/installed.js';
 import { clusterLines } from './cluster-table.js';
-import { clusterList, exitStatusOf, listClusters } from './clusters.js';
+import { clustersJson, exitStatusOf, listClusters } from './clusters.js';
 import { eventLines } from './events.js';
 import { statusLines } from './layout.js';
 import { SETTLE_TIME, StatusReader } from './reader.js';
@@ -14,7 +14,6 @@ import { showLive, type LiveContent } from '../terminal/live.js';
 import { statusJson } from '../text/json.js';
 import { exists } from '../../setup/join/join-files.js';
 import { places } from '../../setup/places.js';
-import { isWell } from '../../domain/checks/verdict.js';
 import { followerStatus } from './follower.js';
 
 interface Result extends LiveContent {
@@ -59,7 +58,7 @@ export const run: Command<'status'> = async ({ config, flags, log: fullLog, sign
   const lookAtOne = async (on: AbortSignal): Promise<Result> => {
     const { status, events } = await reader.read(watch ? 0 : SETTLE_TIME, on);
     return {
-      exitStatus: isWell(status) ? 0 : 1,
+      exitStatus: status.verdict.level === 'well' ? 0 : 1,
       lines: statusLines(status, { verbose, events: watch ? undefined : events, isUnconfigured }),
       rest: eventLines(events),
       json: () => statusJson(status),
@@ -70,7 +69,7 @@ export const run: Command<'status'> = async ({ config, flags, log: fullLog, sign
     return {
       exitStatus: exitStatusOf(found),
       lines: clusterLines(found),
-      json: () => clusterList.serialise(found),
+      json: () => clustersJson(found),
     };
   };
   const look = config.all ? lookAtAll : lookAtOne;

@@ -4,6 +4,8 @@ import { seemsLost } from '../../domain/checks/causes.js';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
 import type { Line, Tone } from '../terminal/lines.js';
 import { columns } from '../text/format.js';
+import { TONES } from './problems.js';
+import type { VerdictLevel } from '../../domain/checks/verdict.js';
 
 export interface TableRow {
   readonly cells: readonly string[];
@@ -18,12 +20,15 @@ export function table(heads: readonly string[], rows: readonly TableRow[]): read
   return texts.map((text, at) => ({ text, tone: at === 0 ? 'faint' : rows[at - 1]?.tone }));
 }
 
-export function memberTable({ members }: ClusterStatus, verbose: boolean): readonly Line[] {
+export function memberTable({ members, verdict }: ClusterStatus, verbose: boolean): readonly Line[] {
   if (members.length === 0) return [{ text: 'Members  not known' }];
   const shown = (cells: readonly string[]): readonly string[] => (verbose ? cells : cells.slice(0, -2));
   return table(
     shown(['MEMBER', 'ADDRESS', 'ROLE', 'SYNC', 'WAL', 'LAG', 'TIMELINE', 'API']),
-    members.map((member) => ({ cells: shown(memberCells(member)), tone: memberTone(member) })),
+    members.map((member) => ({
+      cells: shown(memberCells(member)),
+      tone: memberTone(member, verdict.members.get(member.name)),
+    })),
   );
 }
 
@@ -41,9 +46,8 @@ function memberCells(member: MemberStatus): readonly string[] {
   ];
 }
 
-function memberTone({ online, role, streaming }: MemberStatus): Tone | undefined {
-  if (online === false || role === 'stopped' || streaming === false) return 'bad';
-  if (online === undefined || role === 'unknown') return 'doubtful';
+function memberTone({ role }: MemberStatus, level: VerdictLevel = 'well'): Tone | undefined {
+  if (level !== 'well') return TONES[level];
   return role === 'primary' ? 'strong' : undefined;
 }
 

@@ -26,7 +26,37 @@ import { journalEntry } from '../../adapters/etcd/stores/operations/operation-re
 import { pauseRequest } from '../../adapters/etcd/stores/switchover/pause-requests.js';
 import { proxyState, seenProxy } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
 import { certificateEnd } from '../../adapters/etcd/stores/hosts/host-reports.js';
-import { isWell } from '../../domain/checks/verdict.js';
+import { problemData } from '../../adapters/etcd/stores/problem-fields.js';
+import { LEVELS } from '../../domain/checks/verdict.js';
+import { plainValues, type Problem } from '../../domain/problems/problem.js';
+
+const coded = {
+  code: problemData.shape.code,
+  hosts: list(text(256, ''), 10_000, 'The hosts, members or proxies concerned. Empty for the whole cluster.'),
+  values: problemData.shape.values,
+};
+const worded = { ...coded, text: text(2_000, 'The same in words.') };
+const level = choice(
+  LEVELS,
+  '`busy`: planned work explains what is amiss. `unknown`: a check got no answer.',
+);
+const answer = object({ level, ...worded });
+const places = (what: string): ReturnType<typeof list<ReturnType<typeof count>>> =>
+  list(count(''), 2_000, `The indexes in "findings" of ${what}.`);
+
+export const briefVerdict = {
+  level,
+  cause: object(worded)
+    .optional()
+    .meta({ description: 'The worst cause, or the running work. Missing if all is well.' }),
+};
+
+export const shownProblem = <P extends Problem>(
+  problem: P,
+): Omit<P, 'values'> & { readonly values: ReturnType<typeof plainValues> } => ({
+  ...problem,
+  values: plainValues(problem.values),
+});
 
 const member = sparse(
   object({
@@ -74,12 +104,25 @@ export const clusterStatus = new JsonRecord(
       'The time at which the command read this status, according to the clock of the machine that ran the command.',
     ),
     well: flag('True if the lists "wrong" and "unknown" are both empty. The exit status is then 0.'),
+    verdict: object({
+      ...briefVerdict,
+      headline: object(worded).meta({ description: 'The first line.' }),
+      writes: answer.meta({ description: 'Whether clients can write.' }),
+      data: answer.meta({ description: 'Whether data is at risk.' }),
+      failover: answer.meta({ description: 'Whether a failover would work.' }),
+      causes: list(
+        object({ findings: places('this cause'), consequences: places('its consequences') }),
+        2_000,
+        'The causes, the worst first, and the notes last.',
+      ),
+    }).meta({ description: 'What the web page, the notifications and the metrics show too.' }),
     wrong: list(text(2_000, ''), 1_000, 'What is wrong.'),
     unknown: list(text(2_000, ''), 1_000, 'What could not be found out, and why.'),
     notes: list(text(2_000, ''), 100, 'Information for the administrator. Notes are not problems.'),
     findings: list(
       object({
         kind: text(64, 'One of the kinds in docs/reference/findings.md.'),
+        ...coded,
         level: choice(['problem', 'unknown', 'note'], 'Which of the three lists has this finding.'),
         severity: choice(['critical', 'warning', 'none'], 'The severity of its alert.'),
         subject: text(256, 'The hosts or proxies concerned. Empty for the whole cluster.'),
@@ -192,10 +235,27 @@ export const clusterStatus = new JsonRecord(
 );
 
 export function statusJson(status: ClusterStatus): string {
-  const { lock, request } = status;
+  const { lock, request, verdict } = status;
+  const indexes = (some: readonly { readonly index: number }[]): readonly number[] =>
+    some.map(({ index }) => index);
   return clusterStatus.serialise({
     ...status,
-    well: isWell(status),
+    proxies: status.proxies,
+    entitled: status.entitled,
+    well: verdict.level === 'well',
+    findings: status.findings.map(shownProblem),
+    verdict: {
+      level: verdict.level,
+      cause: verdict.cause && shownProblem(verdict.cause),
+      headline: shownProblem(verdict.headline),
+      writes: shownProblem(verdict.writes),
+      data: shownProblem(verdict.data),
+      failover: shownProblem(verdict.failover),
+      causes: verdict.causes.map((cause) => ({
+        findings: indexes(cause.all),
+        consequences: indexes(cause.consequences.flatMap(({ all }) => all)),
+      })),
+    },
     lock: typeof lock === 'object' ? lock : undefined,
     request: typeof request === 'object' ? request : undefined,
   });

@@ -4,7 +4,7 @@ import { notifyKeys } from '../../adapters/etcd/stores/keys.js';
 import type { ConfigOf } from '../../config/options.js';
 import type { Coordination } from '../../domain/cluster/coordination.js';
 import type { Log } from '../../domain/log.js';
-import type { Sample } from '../../domain/metrics.js';
+import type { HealthSamples } from '../../member/metrics/finding-metrics.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { packageFile } from '../../util/files/package-root.js';
 import { statePath } from '../../util/files/state-paths.js';
@@ -18,7 +18,7 @@ import { untilBeat } from '../../util/time/beat.js';
 
 export interface HealthWatch {
   /** For a scrape. Undefined without a recent verdict. */
-  readonly samples: () => readonly Sample[] | undefined;
+  readonly samples: () => HealthSamples | undefined;
   readonly services: readonly Service[];
 }
 
@@ -72,7 +72,7 @@ export function healthWatch(
     samples: () => {
       scrapedAt = monotonic();
       const newest = isWanted ? feed.read() : undefined;
-      return newest && newest.age < STALE ? (JSON.parse(newest.text) as Sample[]) : undefined;
+      return newest && newest.age < STALE ? (JSON.parse(newest.text) as HealthSamples) : undefined;
     },
   };
 }

@@ -19,7 +19,7 @@ import { viewText } from '../../web/conceal.js';
 import { apiEndpoints, certificates, openEtcd, POLL_INTERVAL } from '../parts.js';
 import { statusSources } from '../status-sources.js';
 import { notifications } from './notifications.js';
-import { findingSamples } from '../../member/metrics/finding-metrics.js';
+import { healthSamples } from '../../member/metrics/finding-metrics.js';
 import type { CollectorInput } from './web-page.js';
 
 type Config = ConfigOf<'supervise'>;
@@ -53,9 +53,9 @@ async function collect({ config: given, patience, hasEndpoints }: CollectorInput
     ...(notifying
       ? {
           pace: HEALTH_PACE,
-          onStatus: ({ findings }) => {
-            notifying.notifier.see(findings);
-            parent.send?.(JSON.stringify(findingSamples(findings)));
+          onStatus: ({ findings, verdict }) => {
+            notifying.notifier.see(findings, verdict);
+            parent.send?.(JSON.stringify(healthSamples(findings, verdict)));
           },
         }
       : { onView: (view) => parent.send?.(viewText(view)) }),

@@ -1,5 +1,12 @@
+import { UNCODED } from '../problems/problem.js';
 import { rowOf } from './finding-kinds.js';
 import type { Finding } from './finding.js';
+
+export interface PlacedFinding extends Finding {
+  readonly isOfProxy?: boolean;
+  /** The `hosts`, with the member's name for each one that is certainly the host of a member. */
+  readonly machines?: readonly string[];
+}
 
 /** One message for findings that differ only in their hosts. */
 export interface AlikeFindings<F extends Finding> {
@@ -11,15 +18,11 @@ export interface Cause<F extends Finding> extends AlikeFindings<F> {
   readonly consequences: readonly AlikeFindings<F>[];
 }
 
-/** A proxy is named after its host, perhaps with the domain. */
-export function hostsOf({ subject }: Pick<Finding, 'subject'>): readonly string[] {
-  const names = subject === '' ? [] : subject.replace(/^prox(?:y|ies) /, '').split(', ');
-  return names.map((name) => name.replace(/\.\D.*/, ''));
-}
+export const hostsOf = ({ hosts, machines = hosts }: PlacedFinding): readonly string[] => machines;
 
 /** Whether both pgcm and etcd are silent on the host of this member or proxy. Its last reports stay for some seconds. */
-export function seemsLost(subject: string, findings: readonly Finding[]): boolean {
-  const [host = ''] = hostsOf({ subject });
+export function seemsLost(name: string, findings: readonly PlacedFinding[]): boolean {
+  const host = findings.find(({ hosts }) => hosts[0] === name)?.machines?.[0] ?? name;
   return ['no-answer', 'etcd-member-down'].every((kind) =>
     findings.some((one) => one.kind === kind && hostsOf(one).includes(host)),
   );
@@ -33,7 +36,8 @@ export function causesOf<F extends Finding>(findings: readonly F[]): readonly Ca
     const causes = possible.filter(({ kind }) => rowOf(one.kind).follows?.includes(kind));
     const ofHosts = hostsOf(one).map((host) => causes.find((cause) => hostsOf(cause).includes(host)));
     const cause =
-      causes.find(({ subject }) => subject === '') ?? (ofHosts.includes(undefined) ? undefined : ofHosts[0]);
+      causes.find(({ hosts }) => hosts.length === 0) ??
+      (ofHosts.includes(undefined) ? undefined : ofHosts[0]);
     return cause === undefined ? one : rootOf(cause);
   };
   const roots = new Map(findings.map((one) => [one, rootOf(one)]));
@@ -58,16 +62,19 @@ function withStandbysFirst<F extends Finding>(causes: readonly Cause<F>[]): read
   return [...causes.slice(0, end).filter((one) => !sums.includes(one)), ...sums, ...causes.slice(end)];
 }
 
+/** The code of a problem, and those of the problems in its values. A sentence of 0.6.0 is like no other. */
+function codesOf(value: unknown): string {
+  const { code, text, values } = (value ?? {}) as Partial<Finding>;
+  if (code === undefined || values === undefined) return typeof value === 'boolean' ? String(value) : '';
+  return code === UNCODED ? `${text}` : `${code}(${Object.values(values).map(codesOf).join()})`;
+}
+
 function alike<F extends Finding>(findings: readonly F[]): readonly AlikeFindings<F>[] {
-  const hosts = new Set(findings.flatMap(hostsOf));
   const groups = new Map<string, { first: F; all: F[] }>();
   for (const one of findings) {
-    const words = one.text.replaceAll(/[\w.-]+/g, (word) =>
-      hosts.has(word) || /\d/.test(word) ? '#' : word,
-    );
-    let key = `${one.kind} ${words.replaceAll(', #', '')}`;
+    let key = `${one.kind} ${codesOf(one)} ${one.circumstance?.code}`;
     // Two findings on one host have two causes.
-    if (groups.get(key)?.all.some(({ subject }) => subject === one.subject) === true) key += one.text;
+    while (groups.get(key)?.all.some(({ subject }) => subject === one.subject) === true) key += '+';
     const group = groups.get(key) ?? { first: one, all: [] };
     group.all.push(one);
     groups.set(key, group);
@@ -77,14 +84,15 @@ function alike<F extends Finding>(findings: readonly F[]): readonly AlikeFinding
 
 const MOST_NAMES = 5;
 
+export function hostNames(findings: readonly Finding[]): string {
+  const subjects = [...new Set(findings.map(({ subject }) => subject))].filter(Boolean);
+  const more = subjects.length - MOST_NAMES;
+  return subjects.slice(0, MOST_NAMES).join(', ') + (more > 0 ? ` and ${more} more` : '');
+}
+
 /** The message, with the affected hosts. */
 export function describeAlike({ first, all }: AlikeFindings<Finding>): string {
-  const names = (some: readonly Finding[]): string => {
-    const subjects = [...new Set(some.map(({ subject }) => subject))].filter(Boolean);
-    const more = subjects.length - MOST_NAMES;
-    return subjects.slice(0, MOST_NAMES).join(', ') + (more > 0 ? ` and ${more} more` : '');
-  };
-  const same = names(all.filter(({ text }) => text === first.text));
-  const similar = names(all.filter(({ text }) => text !== first.text));
+  const same = hostNames(all.filter(({ text }) => text === first.text));
+  const similar = hostNames(all.filter(({ text }) => text !== first.text));
   return `${same && `${same}: `}${first.text}${similar && `. Likewise: ${similar}`}`;
 }

@@ -180,7 +180,7 @@ export const findingKinds = {
   'leftover-pause': { status: 'problem', alert: 'critical', harms: 'clients', follows: ['leftover-request'] },
   'lock-held': { switchover: 'forbids' },
   'application-host': { switchover: 'forbids' },
-  blocker: { switchover: 'overridable' },
+  blocker: { status: 'note', switchover: 'overridable' },
   'no-role': { switchover: 'overridable' },
   'pause-too-long': { switchover: 'overridable' },
   'checkpoint-unfinished': { switchover: 'overridable' },

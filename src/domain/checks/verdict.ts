@@ -1,12 +1,47 @@
+import type { Problem } from '../problems/problem.js';
+import type { Cause, PlacedFinding } from './causes.js';
 import { rowOf, type Severity } from './finding-kinds.js';
 import { describeFinding, type Finding } from './finding.js';
 
-export interface JudgedFinding extends Finding {
+export interface JudgedFinding extends PlacedFinding {
   readonly level: 'problem' | 'unknown' | 'note';
   readonly severity: Severity | 'none';
 }
 
-/** The health of a cluster. Everything that shows or reports it starts from here. */
+/** The worst comes first. `busy`: pgcm's own work explains what is amiss. */
+export const LEVELS = ['problem', 'unknown', 'busy', 'well'] as const;
+
+export type VerdictLevel = (typeof LEVELS)[number];
+
+/** What a finding or a cause means for the verdict. */
+export type Standing = Exclude<VerdictLevel, 'well'> | 'note';
+
+export type VerdictAnswer = Problem & { readonly level: VerdictLevel };
+
+/** `index` is the finding's place in the list that was judged. */
+export interface VerdictCause extends Cause<
+  JudgedFinding & { readonly standing: Standing; readonly index: number }
+> {
+  readonly standing: Standing;
+}
+
+/** The health of a cluster, from `clusterVerdict`. */
+export interface ClusterVerdict extends Record<'writes' | 'data' | 'failover', VerdictAnswer> {
+  readonly level: VerdictLevel;
+  readonly headline: Problem;
+  /** What the headline names: the worst cause, or the work that explains all causes. Undefined if all is well. */
+  readonly cause: Problem | undefined;
+  /** The members that may be promoted, if that is known. */
+  readonly successors: Problem | undefined;
+  /** The worst comes first, and the notes last. */
+  readonly causes: readonly VerdictCause[];
+  readonly members: ReadonlyMap<string, VerdictLevel>;
+}
+
+export const labelledAnswers = (verdict: ClusterVerdict): readonly (readonly [string, VerdictAnswer])[] =>
+  Object.entries({ Writes: verdict.writes, Data: verdict.data, Failover: verdict.failover });
+
+/** The findings, each with its level and severity. */
 export interface HealthVerdict {
   readonly findings: readonly JudgedFinding[];
   /** The findings of each level, as lines. */
@@ -20,7 +55,7 @@ export function levelOf({ kind, weight }: Finding): JudgedFinding['level'] {
   return weight === 'notice' ? 'note' : status === 'needed' ? 'problem' : status;
 }
 
-export function judge(all: readonly Finding[], isPlanned?: (found: Finding) => boolean): HealthVerdict {
+export function judge(all: readonly PlacedFinding[], isPlanned?: (found: Finding) => boolean): HealthVerdict {
   const findings = all.map((one): JudgedFinding => {
     const [level, { status, alert }] = [levelOf(one), rowOf(one.kind)];
     const isHarmless = (level === 'note' && status !== 'note') || isPlanned?.(one) === true;
@@ -37,4 +72,15 @@ export function judge(all: readonly Finding[], isPlanned?: (found: Finding) => b
 export const isDueToPlannedWork = ({ kind, level, severity }: JudgedFinding): boolean =>
   level !== 'note' && severity === 'none' && rowOf(kind).planned === true;
 
-export const isWell = ({ wrong, unknown }: HealthVerdict): boolean => wrong.length + unknown.length === 0;
+export const isRunningJob = ({ kind, isRunning = false }: Finding): boolean =>
+  isRunning || kind === 'turn' || kind === 'ca-change' || kind === 'moving';
+
+export function byUrgency<F extends JudgedFinding>(findings: readonly F[]): readonly F[] {
+  const rankOf = ({ kind, code, level, severity }: JudgedFinding): number => {
+    if (level === 'note') return 4;
+    if (kind === 'moving' || rowOf(kind).harms === 'writes') return 0;
+    if (code === 'check-outdated') return 3;
+    return severity === 'critical' && code !== 'readers-wait' ? 1 : 2;
+  };
+  return [...findings].sort((a, b) => rankOf(a) - rankOf(b));
+}

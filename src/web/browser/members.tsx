@@ -11,10 +11,11 @@ const linkTexts = {
 } as const;
 
 /** The way of a write: from the proxies to the primary, and on to the standbys. */
-export function Members({ view: { members, proxies } }: { readonly view: PageView }): VNode {
+export function Members({ view: { members, proxies, answers } }: { readonly view: PageView }): VNode {
   const primaries = members.filter(({ role }) => role === 'primary');
   const others = members.filter(({ role }) => role !== 'primary');
-  const [line, text] = clientLink(proxies, primaries.length > 0);
+  const isUnknown = primaries.length === 0 && answers[0]?.level === 'unknown';
+  const [line, text] = isUnknown ? ['unknown', 'not known'] : clientLink(proxies, primaries.length > 0);
   return (
     <Section title="Members">
       <div class="diagram">
@@ -27,7 +28,9 @@ export function Members({ view: { members, proxies } }: { readonly view: PageVie
             <Member key={member.name} member={member} />
           ))}
           {primaries.length === 0 && (
-            <div class="card vacant">{members.length === 0 ? 'Members not known' : 'No primary'}</div>
+            <div class="card vacant">
+              {members.length === 0 ? 'Members not known' : isUnknown ? 'Primary not known' : 'No primary'}
+            </div>
           )}
         </div>
         <ul class="standbys">

@@ -3,7 +3,8 @@ import type { Milliseconds } from '../../domain/time.js';
 import type { PageAnswer, PageView } from '../view.js';
 
 const INTERVAL: Milliseconds = 1_000;
-const WHILE_BUSY: Milliseconds = 250;
+/** A good verdict must not outlast the fault by a whole `INTERVAL`. */
+const QUICK: Milliseconds = 250;
 const TIMEOUT: Milliseconds = 4_000;
 
 /** The checks repeat every few seconds, even while they wait for hosts that are down. */
@@ -49,7 +50,7 @@ async function pollForever(update: (change: (before: Received) => Received) => v
       if (serving !== build) location.reload();
       else if (view === undefined) update((before) => ({ ...before, failure: '' }));
       else update(() => ({ view, checkedAt: Date.now() - age - view.checkAge, failure: '' }));
-      if (view === undefined || view.verdict.level === 'busy') pause = WHILE_BUSY;
+      if (view?.verdict.level !== 'problem') pause = QUICK;
     } catch (error) {
       const failure = error instanceof Refusal ? error.message : `${location.host} does not answer`;
       update((before) => ({ ...before, failure }));

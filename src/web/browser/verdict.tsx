@@ -6,14 +6,14 @@ import { Mark } from './parts.js';
 
 /** The first questions of somebody who was paged: who is the primary, can it fail over, and do clients wait? */
 export function Verdict({ view, isStale }: { readonly view: PageView; readonly isStale: boolean }): VNode {
-  const { verdict, members, knowsEntitled, primarySince, now } = view;
+  const { verdict, answers, members, knowsEntitled, primarySince, now } = view;
   const names = (fits: (member: MemberView) => boolean): string =>
     members
       .filter(fits)
       .map(({ name }) => name)
       .join(', ');
   const primary = names(({ role }) => role === 'primary');
-  const none = members.every(({ role }) => role === 'unknown') ? 'not known' : 'none';
+  const none = answers[0]?.level === 'unknown' ? 'not known' : 'none';
   return (
     <div class={`banner verdict ${verdict.level}`}>
       <p class="headline" role="status">
@@ -41,6 +41,14 @@ export function Verdict({ view, isStale }: { readonly view: PageView; readonly i
           <dd>{clientsText(view)}</dd>
         </div>
       </dl>
+      <dl class="answers">
+        {answers.map(({ label, level, text }) => (
+          <div class={level}>
+            <dt>{label}</dt>
+            <dd>{text}</dd>
+          </div>
+        ))}
+      </dl>
     </div>
   );
 }
@@ -50,5 +58,7 @@ function clientsText({ proxies }: PageView): string {
   const { counts, waiting } = proxies;
   if (counts.errors > 0) return `errors at ${counted(counts.errors, 'proxy', 'proxies')}`;
   if (waiting > 0) return `${waiting.toLocaleString('en')} waiting`;
-  return counts.held + counts.paused > 0 ? 'paused' : 'none waiting';
+  if (counts.held + counts.paused > 0) return 'paused';
+  // A PgBouncer that hangs cannot count its clients.
+  return counts.failing + counts.gone > 0 ? 'not known' : 'none waiting';
 }

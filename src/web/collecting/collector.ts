@@ -1,6 +1,7 @@
 import { ask, valueOf, type Timeouts } from '../../checks/observe.js';
 import { clusterStatus, type StatusSources, type ClusterStatus } from '../../checks/status.js';
 import type { CoordinationStore } from '../../domain/cluster/coordination.js';
+import { isReportedUp } from '../../domain/cluster/published-topology.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
 import type { Journal } from '../../domain/operations/operation.js';
 import type {
@@ -23,6 +24,7 @@ import type { PageView } from '../view.js';
 import { composeView, type CheckedStatus } from './compose.js';
 import { MOST_EVENTS } from './events.js';
 import { makesClientsWait, type Live } from './live.js';
+import { gistOf, withNews } from './news.js';
 import { SwitchoverTrack } from './switchover-track.js';
 import { WaitTrack } from './wait-track.js';
 
@@ -61,6 +63,12 @@ export interface CollectorOptions {
   readonly pace?: CollectorPace;
 }
 
+/** When a check began, and what the watches knew then. */
+interface CheckStart {
+  readonly at: Milliseconds;
+  readonly gist: string;
+}
+
 /** Makes the views of the web page: from watches on etcd, and from the checks of `pgcm status`. */
 export class Collector {
   readonly #options: CollectorOptions;
@@ -70,7 +78,9 @@ export class Collector {
   readonly #checkNow = new WakeUp();
   readonly #drawNow = new WakeUp();
   #live: Live = {};
-  #checked: (CheckedStatus & { readonly at: Milliseconds }) | undefined;
+  #checked: (CheckedStatus & { readonly at: Milliseconds; readonly start: CheckStart }) | undefined;
+  /** The last primary that was lost outside a switchover, and until when there was none. */
+  #loss: { readonly name: string; readonly until: Milliseconds } | undefined;
   #history: { readonly listing: HistoryListing; readonly revision: bigint } | undefined;
 
   constructor(options: CollectorOptions) {
@@ -104,16 +114,26 @@ export class Collector {
     this.#live = { ...this.#live, [name]: value };
     const now = Date.now();
     this.#switchover.see(this.#live, now);
+    if (name === 'topology') this.#seeLoss();
     if (name === 'proxies') this.#waits.see(this.#live.proxies?.proxies ?? [], now);
     else this.#checkNow.now();
     this.#drawNow.now();
+  }
+
+  #seeLoss(): void {
+    const { topology, request } = this.#live;
+    // If only pgcm on the primary is silent, its PostgreSQL may still serve.
+    if (topology?.primary.state === 'lost' && !isReportedUp(topology) && request?.phase !== 'pause')
+      this.#loss = { name: topology.primary.name, until: Infinity };
+    else if (this.#loss?.until === Infinity) this.#loss = { ...this.#loss, until: monotonic() };
   }
 
   async #checkForever(signal: AbortSignal): Promise<void> {
     const { gap, interval, patience, frame } = this.#pace;
     while (!signal.aborted) {
       this.#checkNow.clear();
-      this.#checked = { ...(await this.#check(signal)), at: monotonic() };
+      const start = { at: monotonic(), gist: gistOf(this.#live) };
+      this.#checked = { ...(await this.#check(signal)), at: monotonic(), start };
       this.#options.onStatus?.(this.#checked.status);
       this.#drawNow.now();
       await sleep(gap, signal);
@@ -177,8 +197,18 @@ export class Collector {
       const switchover = this.#switchover.view(checked?.reports ?? [], now);
       if (checked !== undefined) {
         const checkAge = Math.round(monotonic() - checked.at);
+        const isOutdated = gistOf(this.#live) !== checked.start.gist;
+        if (isOutdated) this.#checkNow.now();
+        const lost = this.#loss && this.#loss.until >= checked.start.at ? this.#loss.name : undefined;
+        const status = withNews(checked.status, this.#live, isOutdated, lost);
         onView(
-          composeView(checked, this.#live, { host, now, checkAge, switchover, waits: this.#waits.samples }),
+          composeView({ ...checked, status }, this.#live, {
+            host,
+            now,
+            checkAge,
+            switchover,
+            waits: this.#waits.samples,
+          }),
         );
       }
       await sleep(this.#pace.frame, signal);

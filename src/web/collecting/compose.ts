@@ -1,13 +1,13 @@
 import type { ClusterStatus } from '../../checks/status.js';
 import { titleOf, unfinished, type JournalEntry, type Operation } from '../../domain/operations/operation.js';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
-import { counted } from '../format.js';
-import type { OperationView, Some, PageView } from '../view.js';
+import { describeAlike } from '../../domain/checks/causes.js';
+import { labelledAnswers, type VerdictCause } from '../../domain/checks/verdict.js';
+import type { CauseView, OperationView, Some, PageView } from '../view.js';
 import { eventsView } from './events.js';
 import type { Live } from './live.js';
 import { membersView } from './members.js';
 import { proxiesView } from './proxies.js';
-import { busyWith } from '../../checks/repairs.js';
 
 /** The result of one round of checks. */
 export interface CheckedStatus {
@@ -16,7 +16,8 @@ export interface CheckedStatus {
   readonly entries: readonly JournalEntry[];
 }
 
-const MOST_FINDINGS = 30;
+const MOST_CAUSES = 30;
+const MOST_CONSEQUENCES = 10;
 const MOST_OPERATIONS = 10;
 const MOST_STEPS = 20;
 
@@ -25,15 +26,16 @@ export function composeView(
   live: Live,
   rest: Pick<PageView, 'host' | 'now' | 'checkAge' | 'waits' | 'switchover'>,
 ): PageView {
-  const some = (all: readonly string[]): Some<string> => ({
-    items: all.slice(0, MOST_FINDINGS),
-    total: all.length,
-  });
+  const { verdict } = status;
+  // The headline says enough about a check that is outdated.
+  const causes = verdict.causes.filter(({ first }) => first.code !== 'check-outdated');
   const since = status.route?.since;
   // Without etcd, the page would not learn that a switchover or an operation has ended.
   const hasEtcd = status.lock !== undefined;
-  const parts = {
+  return {
     ...rest,
+    verdict: { level: verdict.level, text: verdict.headline.text },
+    answers: labelledAnswers(verdict).map(([label, { level, text }]) => ({ label, level, text })),
     switchover: !hasEtcd && rest.switchover?.level === 'busy' ? undefined : rest.switchover,
     primarySince: since === undefined ? undefined : Date.parse(since),
     members: membersView(status, live),
@@ -43,11 +45,10 @@ export function composeView(
       .slice(0, MOST_OPERATIONS)
       .map(operationView),
     backups: status.backups,
-    findings: { wrong: some(status.wrong), unknown: some(status.unknown), notes: some(status.notes) },
-    findingKinds: [...new Set(status.findings.map(({ kind }) => kind))],
+    causes: causesView(causes.filter(({ standing }) => standing !== 'note')),
+    notes: causesView(causes.filter(({ standing }) => standing === 'note')),
     events: eventsView(reports, entries),
   };
-  return { ...parts, verdict: verdictOf(parts, status) };
 }
 
 function operationView(operation: Operation): OperationView {
@@ -56,29 +57,13 @@ function operationView(operation: Operation): OperationView {
   return { id, summary: titleOf(operation), by, dueAt, steps: steps.slice(-MOST_STEPS), waitsFor };
 }
 
-function verdictOf(view: Omit<PageView, 'verdict'>, status: ClusterStatus): PageView['verdict'] {
-  const { proxies, switchover, members, findings, operations } = view;
-  const problem = (text: string): PageView['verdict'] => ({ level: 'problem', text });
-  if (status.lock === undefined) return problem('This host cannot read from etcd');
-  const { errors = 0, held = 0, failing = 0 } = proxies?.counts ?? {};
-  if (errors > 0) return problem('Clients get errors: they find no primary');
-  if (switchover?.level === 'busy') return { level: 'busy', text: 'A switchover is running' };
-  const running = operations.find(({ dueAt }) => dueAt === undefined);
-  const work = failing > 0 ? undefined : busyWith(status);
-  if (work !== undefined)
-    return { level: 'busy', text: running === undefined ? work : `Running: ${running.summary}` };
-  if (held > 0) return problem('Clients wait for a primary');
-  const isKnown = members.some(({ role }) => role !== 'unknown');
-  if (isKnown && !members.some(({ role }) => role === 'primary')) {
-    // Only its pgcm may be silent, while PostgreSQL works.
-    const silent = status.members.find(({ role, timeline }) => role === 'primary' && timeline === undefined);
-    return problem(
-      silent === undefined ? 'There is no primary' : `No primary is seen: ${silent.name} does not answer`,
-    );
-  }
-  if (findings.wrong.total > 0) return problem(counted(findings.wrong.total, 'problem'));
-  if (failing > 0) return problem(counted(failing, 'problem'));
-  if (findings.unknown.total > 0) return { level: 'unknown', text: 'Not everything could be checked' };
-  if (running !== undefined) return { level: 'busy', text: `Running: ${running.summary}` };
-  return { level: 'well', text: 'All is well' };
+function causesView(causes: readonly VerdictCause[]): Some<CauseView> {
+  const items = causes.slice(0, MOST_CAUSES).map((cause) => ({
+    level: cause.standing === 'note' ? undefined : cause.standing,
+    kind: cause.first.kind,
+    text: describeAlike(cause),
+    wayOut: cause.first.wayOut,
+    consequences: cause.consequences.slice(0, MOST_CONSEQUENCES).map(describeAlike),
+  }));
+  return { items, total: causes.length };
 }

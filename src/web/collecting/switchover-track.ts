@@ -17,7 +17,7 @@ interface Run {
   endedAt: number | undefined;
 }
 
-/** A switchover stores its report after it has released the lock. `pgcm cleanup` takes the lock too, and stores none. */
+/** A switchover stores its report after it has released the lock. */
 const REPORT_PATIENCE: Milliseconds = 10_000;
 const MOST_PHASES = 40;
 
@@ -62,8 +62,10 @@ export class SwitchoverTrack {
     const run = this.#run;
     const [last] = reports;
     const isReported = reports.some(({ id }) => id === run?.id);
-    if (run !== undefined && !isReported && now - (run.endedAt ?? now) < REPORT_PATIENCE)
-      return runningView(run, now);
+    // `pgcm cleanup` takes the lock too, but it pauses nobody, and stores no report.
+    const hasPaused = run?.phases.some(({ name }) => name === 'pause' || name === 'migrate') === true;
+    const isDue = run?.endedAt === undefined || (hasPaused && now - run.endedAt < REPORT_PATIENCE);
+    if (run !== undefined && !isReported && isDue) return runningView(run, now);
     return last && reportView(last, last.id === run?.id ? run.endedAt : undefined);
   }
 }

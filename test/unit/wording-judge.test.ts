@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { siteFileProblems } from '../../src/checks/certificate-ends.js';
-import type { MemberStatus } from '../../src/checks/members.js';
+import { clusterVerdict } from '../../src/checks/cluster-verdict.js';
+import { statusFindings } from '../../src/checks/findings/all.js';
+import type { Facts } from '../../src/checks/observe.js';
 import type { ClusterStatus } from '../../src/checks/status.js';
 import { eventsOf } from '../../src/cli/status/events.js';
 import { statusLines } from '../../src/cli/status/layout.js';
@@ -11,21 +12,23 @@ import type { JournalEntry } from '../../src/domain/operations/operation.js';
 import { reportOf } from '../fakes/history.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { judge } from '../../src/domain/checks/verdict.js';
-import { finding, notice, type Finding } from '../../src/domain/checks/finding.js';
+import { circumstance, statusFinding } from '../../src/domain/problems/judge/findings.js';
+import { foreign, type Problem } from '../../src/domain/problems/problem.js';
+import { checkupWith, slotWith } from '../fakes/checkup.js';
+import { healthyFacts, withInspection } from '../fakes/facts.js';
+import {
+  finding,
+  memberAt as at,
+  notice,
+  ofProxy,
+  pg01,
+  pg02,
+  pg03,
+  verdictOn,
+} from '../support/made-up-findings.js';
 import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
 
-const standby = { role: 'standby', online: true, streaming: true, lag: 0, timeline: 4 } as const;
-const at = (number: number): Pick<MemberStatus, 'name' | 'address' | 'api'> => ({
-  ...{ name: `pg0${number}`, address: `10.77.0.1${number}`, api: `10.77.0.1${number}:8080` },
-});
-const pg01: MemberStatus = {
-  ...{ ...at(1), ...standby },
-  ...{ role: 'primary', syncState: 'unknown', streaming: undefined, lag: undefined },
-};
-const pg02: MemberStatus = { ...at(2), ...standby, syncState: 'sync' };
-const pg03: MemberStatus = { ...at(3), ...standby, syncState: 'async' };
-
-const healthy: ClusterStatus = {
+const healthy: Omit<ClusterStatus, 'verdict'> = {
   backups: undefined,
   ...{
     takenAt: '2026-01-01T03:10:00Z',
@@ -41,6 +44,7 @@ const healthy: ClusterStatus = {
   ...{ vanished: [], lock: 'free', request: 'none', moves: [], entitled: ['pg01', 'pg02'], obstacles: [] },
   doing: [pg01, pg02, pg03].map(({ name, role }) => ({
     member: name,
+    isIdle: true,
     text: `this member is ${role === 'primary' ? 'the' : 'a'} ${role}`,
   })),
   certificates: [{ host: 'pg01', expires: '2027-01-01T00:00:00Z' }],
@@ -48,8 +52,13 @@ const healthy: ClusterStatus = {
   history: [reportOf('a')],
 };
 
-function shown(change: Partial<ClusterStatus> = {}, verbose = false, entries: JournalEntry[] = []): string {
+function judged(change: Partial<ClusterStatus>): ClusterStatus {
   const status = { ...healthy, ...change };
+  return { ...status, verdict: clusterVerdict(status) };
+}
+
+function shown(change: Partial<ClusterStatus> = {}, verbose = false, entries: JournalEntry[] = []): string {
+  const status = judged(change);
   return plainText(statusLines(status, { verbose, events: eventsOf(status.history, entries) }));
 }
 
@@ -71,7 +80,7 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     );
   });
 
-  it('fits into twelve lines of 80 columns, also with five members, 1,000 proxies and a long event', () => {
+  it('fits into twelve lines, also with five members and 1,000 proxies, and shows all of a long event', () => {
     const failover: JournalEntry = {
       ...{ id: 'x', at: '2026-01-01T03:00:00Z', kind: 'failover', by: '', elapsed: 1, outcome: undefined },
       text: `pg01 has replaced pg02${', which was lost'.repeat(20)}`,
@@ -79,8 +88,8 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     const members = [pg01, pg02, pg03, { ...pg03, ...at(4) }, { ...pg03, ...at(5) }];
     const proxies = Array.from({ length: 1_000 }, (_, number) => proxyOf(`app${number}`));
     const lines = shown({ members, proxies }, false, [failover]).trimEnd().split('\n');
-    assert.ok(lines.length <= 12 && lines.every(({ length }) => length <= 80), lines.join('\n'));
-    assert.match(lines.at(-1) ?? '', /^Latest {4}10m0s ago: pg01 has replaced pg02.*\.\.\.$/);
+    assert.ok(lines.length <= 12 && lines.slice(0, -1).every(({ length }) => length <= 80), lines.join('\n'));
+    assert.match(lines.at(-1) ?? '', /^Latest {4}10m0s ago: pg01 has replaced pg02(, which was lost){20}$/);
   });
 
   it('shows the running jobs in one place', () => {
@@ -126,7 +135,7 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
       proxies: [proxyOf('app1', { hold: { kind: 'held', why: '' }, clientsWaiting: 12 }), proxyOf('app2')],
       ...judge([finding('member-down', 'pg01', 'is offline', 'run: this')]),
     });
-    assert.match(text, /^Not well: 1 problem\. pgcm sees no primary, and 12 clients wait\.\n/);
+    assert.match(text, /^Not well: pg01: is offline\. pgcm sees no primary, and 12 clients wait\.\n/);
     assert.match(text, /^Failover {2}not known; pg01 \(offline\) or pg02 \(stopped\) may be promoted$/m);
     assert.match(text, /^Clients {3}1 of 2 proxies leads to pg01, and 12 clients wait$/m);
     assert.match(text, /\nWrong\n {2}pg01: is offline\n {4}Next: run: this\n/);
@@ -135,30 +144,51 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     assert.doesNotMatch(text, /^app2 /m);
   });
 
-  it('claims no more about the primary than is known', () => {
-    const first = (change: Partial<ClusterStatus>): string | undefined => shown(change).split('\n')[0];
-    const unknown = ['no answer'];
-    assert.equal(
-      first({ unknown, members: [{ ...pg01, online: undefined }] }),
-      'Not sure: some checks got no answer. The last known primary is pg01.',
+  it('begins with the worst cause, and says what is known about the primary', () => {
+    const silent = statusFinding('inspection-unanswered', 'pg02', {
+      endpoint: '',
+      error: foreign('no connection'),
+    });
+    const lock = { key: '/master/1', revision: 1n, holder: undefined };
+    const transaction = {
+      pid: 7,
+      user: 'app',
+      database: 'shop',
+      application: '',
+      address: '',
+      age: 2_000,
+      state: '',
+    };
+    const awaited = statusFinding('switchover-awaits-transaction', 'pg01', transaction);
+    const readers = { ...ofProxy('clients-wait', 'app1'), code: 'readers-wait' };
+    const unsure = 'Not sure: pgcm supervise does not answer on pg02.';
+    // prettier-ignore
+    for (const [{ headline }, text] of [
+      [verdictOn([silent]), `${unsure} pg01 is the primary.`],
+      [verdictOn([silent], { members: [{ ...pg01, online: undefined }] }), `${unsure} The last known primary is pg01.`],
+      [verdictOn([silent], { members: [{ ...pg01, timeline: undefined }] }), `${unsure} pgcm sees no primary: pg01 had that role, but does not answer.`],
+      [verdictOn([silent], { members: [pg01, { ...pg01, ...at(2) }] }), `${unsure} pg01 and pg02 claim to be the primary.`],
+      [verdictOn([silent], { members: [{ ...pg01, role: 'unknown' }] }), `${unsure} PostgreSQL runs as a primary on pg01.`],
+      [verdictOn([], { lock }), 'All is well. pg01 is the primary, and a switchover is running.'],
+      [verdictOn([awaited], { lock }), 'All is well. pg01 is the primary, and a switchover waits for pid 7 (user app).'],
+      [verdictOn([readers, finding('backup', '')]), 'Not well: readers wait for a connection at proxy app1 (and 1 more). pg01 is the primary.'],
+      [verdictOn([], { ...judge([finding('member-down', 'pg03')], () => true), repaired: ['pg03'] }), 'Busy: pgcm is bringing back pg03. pg01 is the primary.'],
+    ] as const)
+      assert.equal(headline.text, text);
+    assert.match(shown(judge([readers])), /^Writes {4}clients can write, but readers wait$/m);
+  });
+
+  it('has the lines Writes, Data and Failover', () => {
+    assert.deepEqual(
+      shown(judge([finding('maintenance', ''), finding('backup', '')]))
+        .split('\n')
+        .slice(1, 4),
+      [
+        'Writes    clients can write',
+        'Data      at risk (backup)',
+        'Failover  would not work (maintenance); once that is fixed, it would go to pg02',
+      ],
     );
-    for (const online of [true, false, undefined]) {
-      assert.match(
-        first({ unknown, members: [{ ...pg01, online, timeline: undefined }] }) ?? '',
-        /answer\. pgcm sees no primary: pg01 had that role, but does not answer\.$/,
-      );
-    }
-    assert.match(
-      first({ unknown, members: [pg01, { ...pg01, ...at(2) }] }) ?? '',
-      /pg01 and pg02 claim to be/,
-    );
-    const withoutEtcd = [pg01, pg02].map((one) => ({ ...one, role: 'unknown', online: undefined }) as const);
-    assert.match(
-      first({ unknown, members: withoutEtcd }) ?? '',
-      /\. PostgreSQL runs as a primary on pg01\.$/,
-    );
-    const lock = { key: '/master/1', revision: 1n, holder: undefined } as ClusterStatus['lock'];
-    assert.equal(first({ lock }), 'All is well. pg01 is the primary, and a switchover is running.');
   });
 
   it('stays short if 1,000 proxies have the same problem, and hides no other problem', () => {
@@ -166,8 +196,8 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     const change = {
       proxies: ids.map((id) => proxyOf(id, { hold: { kind: 'held', why: '' } })),
       ...judge([
-        ...ids.map((id) => finding('clients-held', `proxy ${id}`, 'holds', 'start a primary')),
-        finding('stale-proxy', 'proxy app999', 'has no template', ''),
+        ...ids.map((id) => ofProxy('clients-held', id, 'holds', 'start a primary')),
+        ofProxy('stale-proxy', 'app999', 'has no template', ''),
       ]),
     };
     const text = shown(change);
@@ -180,98 +210,41 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     assert.equal(shown(change, true).match(/: holds$/gm)?.length, 1_000);
   });
 
-  it('answers first whether clients can write, whether data is at risk, and whether a failover would work', () => {
-    const cases: readonly (readonly [Finding, RegExp, Partial<ClusterStatus>?])[] = [
-      [finding('maintenance', '', ''), /can write\n.*synchronous standby\n.*would not work \(maintenance\)/],
-      [finding('backup', '', ''), /can write\n.*at risk \(backup\)\n.*should work/],
-      [finding('read-only', 'pg01', ''), /cannot write/],
-      [finding('read-only', 'pg02', ''), /can write\n.*\n.*may not work/],
-      [finding('clients-held', 'proxy app1', ''), /may be unable to write/],
-      [finding('vanished-proxy', 'proxy app1', ''), /may not work/],
-      [finding('member-down', 'pg03', ''), /should work/],
-      [finding('member-down', 'pg02', ''), /may not work/],
-      [finding('member-down', 'pg03', ''), /would not work \(etcd/, { losesMajority: true }],
-      [finding('no-sync-standby', '', ''), /at risk: .*only on pg01/, { members: [pg01, pg03] }],
-      [finding('no-primary', '', ''), /cannot write.*\n.*not known\n.*has not happened/, { members: [pg03] }],
-    ];
-    for (const [found, expected, more] of cases)
-      assert.match(
-        shown({ ...judge([found]), ...more })
-          .split('\n')
-          .slice(1, 4)
-          .join('\n'),
-        expected,
-      );
-  });
-
-  it('does not say that clients cannot write while a standby streams from a primary whose pgcm is silent', () => {
-    const offline: MemberStatus = { ...pg01, role: 'unknown', online: false, timeline: undefined };
-    const findings = [finding('no-primary', '', ''), finding('member-down', 'pg01', '')];
-    const writes = (other: MemberStatus, ...more: Finding[]) =>
-      shown({ ...judge([...findings, ...more]), members: [offline, other] }).split('\n')[1] ?? '';
-    assert.match(writes(pg02), /not known: .*a standby still streams/);
-    assert.match(writes({ ...pg02, streaming: false }), /clients cannot write/);
-    assert.match(writes(pg02, finding('nobody-entitled', '', '')), /clients cannot write/);
-  });
-
-  it('does not doubt a failover for bad certificate files, unless the certificate in use is a problem too', () => {
-    const host = { name: 'pg02', certificates: [], old: [], stage: '', problem: '', keys: [] };
-    const files = siteFileProblems([{ ...host, clientTlsProblem: 'cut off' }]);
-    assert.match(shown(judge(files)), /should work.*cut off/s);
-    assert.match(shown(judge([...files, finding('certificate', '', 'expired')])), /may not work/);
-  });
-
   it('has one message for one wrong password, but two for two errors on one host', () => {
     const refused = [pg01, pg02, pg03].map(({ name, address }, _, all) => {
       const others = all.flatMap((one) => (one.name === name ? [] : one.name)).join(', ');
-      return (name === 'pg03' ? notice : finding)(
-        'replication-shut-out',
-        name,
-        `${others} cannot reach "${address}": wrong password`,
-      );
+      const text = `${others} cannot reach "${address}": wrong password`;
+      return { ...(name === 'pg03' ? notice : finding)('replication-shut-out', name, text), code: 'refused' };
     });
-    assert.deepEqual(shown(judge(refused)).match(/password.*/g), ['password. Likewise: pg02, pg03']);
-    assert.equal(shown(judge(refused), true).match(/password/g)?.length, 3);
+    assert.deepEqual(shown(judge(refused)).match(/(?<=^  .*)password.*/gm), [
+      'password. Likewise: pg02, pg03',
+    ]);
+    assert.equal(shown(judge(refused), true).match(/password$/gm)?.length, 3);
     const errors = [1, 2].map((line) => finding('config-error', 'pg01', `line ${line}`));
     assert.match(shown(judge(errors)), /pg01: line 1\n {2}pg01: line 2\n/);
   });
 
-  it('puts the consequences of a lost host under it, but not the trouble of another host', () => {
+  it('puts the consequences of a lost host under it in full, but not the trouble of another host', () => {
     const found = [
       finding('etcd-member-down', 'pg03', 'is silent'.repeat(30), 'repair etcd'),
       finding('member-down', 'pg03', 'is offline', 'start it'),
-      finding('vanished-proxy', 'proxy pg03.example.com', 'is gone', 'start the proxy'),
+      { ...ofProxy('vanished-proxy', 'pg03.example.com', 'is gone', 'start the proxy'), machines: ['pg03'] },
       finding('no-answer', 'pg03', 'no connection'),
-      finding('vanished-proxy', 'proxy app1', 'is gone', 'start the proxy'),
+      ofProxy('vanished-proxy', 'app1', 'is gone', 'start the proxy'),
     ];
     assert.match(
       shown(judge(found)),
-      /\nWrong\n {2}pg03: is offline\n {4}Next: start it\n( {4}Also: .{1,90}\n){3} {2}proxy app1: is gone\n/,
+      /\nWrong\n {2}pg03: is offline\n {4}Next: start it\n {4}Also: pg03: (is silent){30}\n( {4}Also: .*\n){2} {2}proxy app1: is gone\n/,
     );
   });
 
-  it('counts the problems as it lists them', () => {
-    const found = judge([finding('member-down', 'pg03', ''), finding('etcd-member-down', 'pg03', '')]);
-    assert.match(shown(found), /^Not well: 1 problem\./);
-    assert.match(shown(found, true), /^Not well: 2 problems\./);
-  });
-
-  it('has room for the reason of a failover while something is wrong', () => {
-    const failover: JournalEntry = {
-      ...{ id: 'x', at: '2026-01-01T03:00:00Z', kind: 'failover', by: '', elapsed: 1, outcome: undefined },
-      text: 'pg01 has replaced pg03: its host did not answer within silence-timeout',
-    };
-    assert.match(shown(judge([finding('member-down', 'pg03', '')]), false, [failover]), /silence-timeout$/m);
-  });
-
   it('names init and join on a host that is not set up, unless the defaults lead to a cluster', () => {
-    const nothing = {
-      ...healthy,
+    const nothing = judged({
       ...judge([finding('no-route', '', 'no key')]),
       route: undefined,
       members: [],
       proxies: [],
-    };
+    });
     const text = (status: ClusterStatus, verbose = false): string =>
       plainText(statusLines(status, { verbose, isUnconfigured: true }));
     assert.match(text(nothing), /^Not well: .*no cluster.*pgcm init.*pgcm join/s);
@@ -279,20 +252,8 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
       assert.match(other, /no key/);
   });
 
-  it('shows one cause in the first seconds after the loss of a host, too', () => {
-    const found = [
-      finding('stale-proxy', 'proxy pg01', 'has an old route', 'see its log'),
-      finding('etcd-member-down', 'pg01', 'is silent', 'start that host'),
-      finding('no-answer', 'pg01', 'no connection'),
-    ];
-    assert.match(
-      shown(judge(found)),
-      /\nWrong\n {2}pg01: is silent\n.*start that host\n( {4}Also: .*\n){2}\n/,
-    );
-  });
-
   it('does not take the last reports of a lost host for the present', () => {
-    const found = [finding('stale-proxy', 'proxy pg03', ''), finding('etcd-member-down', 'pg03', '')];
+    const found = [ofProxy('stale-proxy', 'pg03'), finding('etcd-member-down', 'pg03', '')];
     const last = {
       proxies: [proxyOf('pg03', { route: undefined })],
       doing: [{ member: 'pg03', text: 'works' }],
@@ -302,22 +263,6 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     const text = shown({ ...last, ...judge([...found, finding('no-answer', 'pg03', '')]) });
     assert.doesNotMatch(text, /may be unable|What pgcm does|PROXY/);
     assert.match(text, /majority\); once that is fixed, it would go to pg02$/m);
-  });
-
-  it('points to the job that has stopped a standby, and doubts a failover only if that needs the standby', () => {
-    const during = (name: string, isPlanned = true): string =>
-      shown(
-        judge(
-          [
-            { ...finding('operation', '', '"rebuild" is running'), isRunning: true },
-            finding('not-known', name, '', 'see the log'),
-          ],
-          () => isPlanned,
-        ),
-      );
-    assert.match(during('pg03'), /should work.*Next: wait for the running job/s);
-    assert.match(during('pg02'), /may not work/);
-    assert.match(during('pg03', false), /may not work.*Next: see the log/s);
   });
 
   it('lets no name or message forge a line', () => {
@@ -331,6 +276,47 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     assert.doesNotMatch(text, /^All is well/m);
     assert.ok(!text.includes('\x1b'));
   });
+});
+
+it('the advice of a finding of the status depends on its values', () => {
+  const usual = finding('no-primary', '', '', 'do this');
+  const ends = [usual, circumstance('under-member-maintenance', 'pg01', {})];
+  const inEtcd = { reads: ['route', 'lock'], error: foreign('no member answers') } as const;
+  // prettier-ignore
+  const cases: readonly (readonly [Problem, RegExp])[] = [
+    [statusFinding('member-unreported', 'pg03', { isSpare: true }), /lost for good.*pgcm remove pg03$/],
+    [statusFinding('member-unreported', 'pg03', { isSpare: false }), /systemctl status pgcm-supervise$/],
+    [statusFinding('member-postgres-unusable', 'pg03', { state: 'hanging', isNative: true }), /member hangs: .*journalctl/],
+    [statusFinding('member-postgres-unusable', 'pg03', { state: '', isNative: false }), /is stopped: .*cluster manager/],
+    [statusFinding('member-being-repaired', 'pg03', { step: { text: 'rewinding' }, advances: true }), /back: rewinding: wait/],
+    [statusFinding('member-being-repaired', 'pg03', { step: { text: '' }, advances: false }), /no advance.*journalctl/],
+    [statusFinding('etcd-reads-failed', [], { ...inEtcd, mayBeNative: true }), /the route, the failover lock: no member answers: .*pgcm recover --dry-run$/],
+    [statusFinding('etcd-reads-failed', [], { ...inEtcd, mayBeNative: false }), /systemctl status pgcm-etcd etcd$/],
+    [statusFinding('inspection-unsupported', 'pg01', { endpoint: 'pg01:8080' }), /^pg01:8080: .*install the current pgcm supervise/],
+    [statusFinding('move-unfinished', [], { direction: 'in', names: ['a', 'b'] }), /run pgcm move-in on a and b$/],
+    [circumstance('under-promotion', 'pg01', { usual }), /: wait .* pg01 is being promoted.*: do this$/],
+    [circumstance('under-job', [], { usual }), /: wait for the running job.*stuck, do this$/],
+    [circumstance('under-maintenance', [], { ends }), /To end it, do this; then run: pgcm maintenance off pg01$/],
+  ];
+  for (const [{ text, wayOut }, expected] of cases) assert.match(`${text}: ${wayOut}`, expected);
+});
+
+describe('a slot for a member that pgcm cannot look up in etcd', () => {
+  for (const oversized of [false, true])
+    it(`is not to be dropped, if it keeps ${oversized ? 'much' : 'little'} WAL`, async () => {
+      const checkup = checkupWith({ slots: [slotWith('pg04', { oversized })] }, { runsPostgres: true });
+      const facts = withInspection((await healthyFacts()).facts, 'pg03', (found) => ({ ...found, checkup }));
+      const advice = (known: Facts): string =>
+        statusFindings(known)
+          .map(({ wayOut }) => wayOut)
+          .join();
+      assert.match(advice(facts), /pg_drop_replication_slot/);
+      const withoutEtcd: Facts = {
+        ...facts,
+        coordination: { kind: 'failure', error: 'no answer', why: 'other' },
+      };
+      assert.doesNotMatch(advice(withoutEtcd), /pg_drop_replication_slot/);
+    });
 });
 
 it('a switchover that has waited for a restart is later than the switchover of that restart', () => {

@@ -8,7 +8,7 @@ import {
   LEVELS,
   type ClusterVerdict,
   type JudgedFinding,
-  type Standing,
+  type CauseStanding,
   type VerdictAnswer,
   type VerdictLevel,
 } from '../domain/checks/verdict.js';
@@ -36,7 +36,7 @@ export interface ClusterSituation {
   readonly isUpgradePause?: boolean;
 }
 
-const worstOf = (all: readonly Standing[]): VerdictLevel =>
+const worstOf = (all: readonly CauseStanding[]): VerdictLevel =>
   LEVELS.find((one) => all.some((other) => other === one)) ?? 'well';
 
 /** The one judge. `pgcm status`, the web page, the notifications and the metrics only show what it returns. */
@@ -109,7 +109,7 @@ function workIn(situation: ClusterSituation): Problem | undefined {
   return names.length === 0 ? undefined : part('work-repair', names, { names });
 }
 
-function standingsIn(situation: ClusterSituation, hasWork: boolean): (one: JudgedFinding) => Standing {
+function standingsIn(situation: ClusterSituation, hasWork: boolean): (one: JudgedFinding) => CauseStanding {
   const { findings, members } = situation;
   const moves = isMoving(situation);
   // Only pgcm on the primary may be down. Whatever is derived from its silence is then a guess.
@@ -122,7 +122,8 @@ function standingsIn(situation: ClusterSituation, hasWork: boolean): (one: Judge
     if (one.level === 'note') return 'note';
     const { planned, transient } = rowOf(one.kind);
     if ((hasWork && isDueToPlannedWork(one)) || (moves && (planned ?? transient))) return 'busy';
-    return isUnseen && isGuess(one) ? 'unknown' : one.level;
+    const isUnexamined = statusFinding.is(one, 'member-postgres-unusable') && one.values.state === 'unknown';
+    return isUnexamined || (isUnseen && isGuess(one)) ? 'unknown' : one.level;
   };
 }
 

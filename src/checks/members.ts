@@ -57,7 +57,8 @@ export function describeLag({ lag, replayLag = lag, replayDelay = 0 }: MemberSta
 /** Without a known primary: PostgreSQL goes on serving if only pgcm on its host is down or stuck. */
 export function mayServeUnseen(members: readonly MemberStatus[]): boolean {
   return (
-    members.some(({ online }) => online === false) && members.some(({ streaming }) => streaming === true)
+    members.some(({ online, role }) => online === false || role === 'unknown') &&
+    members.some(({ streaming }) => streaming === true)
   );
 }
 
@@ -80,7 +81,8 @@ export function membersOf(facts: Facts): readonly MemberStatus[] {
     const { address = '', role: publishedRole = 'unknown' } = published.get(name) ?? {};
     const node = nodes.get(name);
     const postgres = node && valueOf(node.inspection)?.postgres;
-    const role = member?.role ?? publishedRole;
+    // A `pgcm supervise` that has just started does not know its PostgreSQL yet.
+    const role = reportOf(facts, name)?.state === 'unknown' ? 'unknown' : (member?.role ?? publishedRole);
     // Find the WAL sender that serves this member. A WAL sender is named after the standby's application_name, which
     // may differ from the member name. So a matching address counts too.
     const own = senders.filter((one) => one.name === name || (address !== '' && one.address === address));
@@ -162,7 +164,8 @@ function whatIsWrong(
   if (online === false && manager.isNative) return statusFinding('member-unreported', name, { isSpare });
   if (online === false) return statusFinding('member-offline-in-manager', name);
   const state = reportOf(facts, name)?.state ?? '';
-  if (role === 'stopped') return statusFinding('member-postgres-unusable', name, { ...manager, state });
+  if (role === 'stopped' || state === 'unknown')
+    return statusFinding('member-postgres-unusable', name, { ...manager, state });
   if (role !== 'standby' || streaming !== false) return undefined;
   return statusFinding('member-without-wal', name, { ...manager, timeline });
 }

@@ -190,7 +190,10 @@ export async function clusterStatus(
   const entitlement = valueOf(facts.entitlement);
   const timeline = entitlement?.kind === 'record' ? entitlement.record.timeline : 0;
   const backups = backupStanding(known, now().getTime());
-  const isUnseen = mayServeUnseen(members) && !members.some(answersAsPrimary);
+  // A primary whose pgcm has just started answers, but has no role yet.
+  const writers = members.filter(answersAsPrimary);
+  const isUnseen =
+    mayServeUnseen(members) && writers.every(({ role, online }) => role === 'unknown' && online === true);
   const all = [
     ...operationNotes(known),
     ...backups.notes.map((text) => asNotice(statusFinding('backup-remark', [], { why: uncoded(text) }))),
@@ -276,7 +279,7 @@ function awaitedTransactions(facts: Facts): readonly Finding[] {
   return (valueOf(primary.inspection)?.postgres?.transactions ?? [])
     .filter(({ age }) => age >= LONG_TRANSACTION)
     .slice(0, MOST_AWAITED)
-    .map(({ query: _, ...one }) => statusFinding('switchover-awaits-transaction', primary.name, one));
+    .map((one) => statusFinding('switchover-awaits-transaction', primary.name, one));
 }
 
 function certificatesOf({ apis }: Sources, { nodes }: Facts): ClusterStatus['certificates'] {

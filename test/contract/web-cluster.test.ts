@@ -72,7 +72,10 @@ describe('the web page in Chromium, with a real cluster', () => {
     await fetch(`${url}metrics`);
     assert.equal(collectors(), 0);
     tab = await Tab.open(browser, url);
-    await tab.shows(tab.verdict, /All is well Primary pg01 .* May be promoted pg0[23] Clients none waiting/);
+    await tab.shows(
+      tab.verdict,
+      /All is well.* Primary pg01 .* May be promoted pg0[23] Clients none waiting/,
+    );
     await tab.shows(tab.section('Proxies'), /app01 serving pg01/);
     for (let i = 0; i < 19; i += 1) repeat(async () => (await fetch(`${url}page/state`)).text(), 1_000);
     const stalled = connect({ host: host.address, port: 8632, signal: stopping.signal }).pause();
@@ -123,7 +126,7 @@ describe('the web page in Chromium, with a real cluster', () => {
       last,
       new RegExp(`from pg01 to ${name}: done .* checkpoint .* migrate .* unlock .* up to [1-6] client`),
     );
-    await tab.shows(tab.verdict, new RegExp(`All is well Primary ${name} `));
+    await tab.shows(tab.verdict, new RegExp(`All is well.* Primary ${name} `));
     await tab.shows(tab.member('pg01'), /standby/);
     await tab.photograph('real-healthy');
   });
@@ -134,7 +137,7 @@ describe('the web page in Chromium, with a real cluster', () => {
     await lost.crash();
     const { name } = await monitored.cluster.primary(lost);
     await tab.shows(tab.member(lost.name), /offline/);
-    await tab.shows(tab.verdict, new RegExp(`problems? Primary ${name} `));
+    await tab.shows(tab.verdict, new RegExp(`Not well: ${lost.name} is offline.* Primary ${name} `));
     await tab.shows(tab.section('What is wrong'), new RegExp(`${lost.name}: this member is offline`));
     await tab.shows(tab.section('Events'), /failover .* switchover from pg01/);
     await tab.photograph('real-broken');
@@ -146,7 +149,7 @@ describe('the web page in Chromium, with a real cluster', () => {
 
   it('says so if etcd is lost, and then if its own host is lost', async () => {
     await monitored.cluster.etcd.killAll();
-    await tab.shows(tab.verdict, /This host cannot read from etcd/);
+    await tab.shows(tab.verdict, /Not (sure|well): .* Clients not known/);
     await tab.photograph('real-without-etcd');
     await host.stop('SIGKILL');
     await tab.shows(tab.page.getByRole('alert'), /This data is stale/);

@@ -48,7 +48,10 @@ describe('the web page in Chromium, with a made-up cluster', () => {
   ] as const) {
     it(`shows a healthy, a switching and a broken cluster: ${name}`, async () => {
       await open(undefined, options);
-      await tab.shows(tab.verdict, /All is well Primary pg01 .* Synchronous pg02 Clients none waiting/);
+      await tab.shows(
+        tab.verdict,
+        /All is well.* Primary pg01 .* Synchronous pg02 Clients none waiting Writes clients can write Data .* Failover should work/,
+      );
       await tab.shows(tab.section('Members'), /asynchronous lag 48 kB pg03 standby 10.77.0.13 zone fra-3/);
       await isUsable(`healthy-${name}`);
 
@@ -58,7 +61,10 @@ describe('the web page in Chromium, with a made-up cluster', () => {
       await tab.shows(tab.section('Switchover'), /prepare .* pause \d/);
       cluster.pauseProxies(9);
       await tab.shows(tab.section('Switchover'), /migrate \d.* up to 18 clients/);
-      await tab.shows(tab.verdict, /A switchover is running .* 18 waiting/);
+      await tab.shows(
+        tab.verdict,
+        /a switchover is running.* 18 waiting Writes clients wait for the switchover/,
+      );
       const left = async (step: number): Promise<number> =>
         (await tab.page.locator('.bar').nth(step).boundingBox())?.x ?? assert.fail();
       assert.ok((await left(0)) < (await left(2)));
@@ -75,7 +81,7 @@ describe('the web page in Chromium, with a made-up cluster', () => {
         /from pg01 to pg02: done .* longest wait was 2.[67] s check 80 ms/,
       );
       cluster.losePrimary();
-      await tab.shows(tab.verdict, /Clients wait for a primary Primary none .* 25 waiting/);
+      await tab.shows(tab.verdict, /Not well: .* Primary none .* 25 waiting Writes clients cannot write/);
       await tab.shows(tab.member('pg02'), /offline/);
       await tab.shows(tab.section('What is wrong'), /receives no WAL/);
       await tab.shows(tab.section('Events'), /switchover from pg01 to pg02: done .* pg01 has replaced pg03/);
@@ -103,7 +109,7 @@ describe('the web page in Chromium, with a made-up cluster', () => {
     given.reports = [reportOf('run', { outcome: hostile('outcome'), message: hostile('message'), steps })];
     given.entries = [{ ...entry, kind: hostile('kind'), text: hostile('event') }];
     await open(given, NARROW);
-    await tab.shows(tab.verdict, /problem/);
+    await tab.shows(tab.verdict, /Not well/);
     const text = await tab.page.innerText('main');
     const places =
       'member proxy id summary by zone progress wait error step failure outcome message kind event';

@@ -8,7 +8,7 @@ import type { JournalEntry } from '../../src/domain/operations/operation.js';
 import { pausedHostFindings } from '../../src/checks/findings/paused-hosts.js';
 import { type ClusterStatus, type StatusSources as Sources } from '../../src/checks/status.js';
 import { historyText } from '../../src/cli/text/history.js';
-import { checkupWith } from '../fakes/checkup.js';
+import { checkupWith, memberReport } from '../fakes/checkup.js';
 import { reportOf } from '../fakes/history.js';
 import { healthyTopology } from '../fakes/manager.js';
 import { proxyOf } from '../fakes/proxies.js';
@@ -225,6 +225,31 @@ describe('the status of a healthy cluster', () => {
     assert.deepEqual(
       [level, cause?.values['code'], writes.code],
       ['unknown', 'primary-unseen', 'writes-may-go-on'],
+    );
+  });
+
+  it('is not sure about a primary whose pgcm has just started', async () => {
+    const members = healthyTopology().members.map((one) =>
+      one.name === 'pg01' ? { ...one, role: 'stopped' as const } : one,
+    );
+    const unseen = {
+      ...healthyTopology(),
+      members,
+      provenRoutes: true,
+      primary: { kind: 'none', why: '' },
+    } as const;
+    for (const name of names)
+      nodes[name] = inspectionOf(name, { manager: { topology: unseen, obstacles: [], moves: [] } });
+    const known = {
+      members: [],
+      moves: [],
+      maintenance: false,
+      reports: [{ ...memberReport('pg01'), state: 'unknown', primaryOf: 0 }],
+    };
+    const { verdict } = await look(never, { coordination: { read: () => Promise.resolve(known) } });
+    assert.deepEqual(
+      [verdict.members.get('pg01'), verdict.causes[0]?.first.code, verdict.writes.code],
+      ['unknown', 'primary-unseen', 'writes-work'],
     );
   });
 

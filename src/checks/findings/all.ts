@@ -167,8 +167,8 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     ...(ofMembers.some(({ kind }) => kind === 'no-sync-standby') ? [] : successorFindings(facts)),
     ...failoverFindings(facts),
     ...leftovers(facts, isLeftover),
-    // A proxy that is gone may be harmless in a switchover, but its clients would miss the next failover.
     ...proxyTrouble(facts, isLeftover),
+    // A proxy that is gone may be harmless in a switchover, but its clients would miss the next failover.
     ...vanishedFindings(facts).map((one) => ofProxy(weighed(one, one.kind))),
     ...[...brokenEndpointFindings(facts), ...fullEndpointFindings(facts)].map(ofProxy),
     ...publicEndpointFindings(facts),

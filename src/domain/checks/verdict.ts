@@ -14,15 +14,15 @@ export const LEVELS = ['problem', 'unknown', 'busy', 'well'] as const;
 export type VerdictLevel = (typeof LEVELS)[number];
 
 /** What a finding or a cause means for the verdict. */
-export type Standing = Exclude<VerdictLevel, 'well'> | 'note';
+export type CauseStanding = Exclude<VerdictLevel, 'well'> | 'note';
 
 export type VerdictAnswer = Problem & { readonly level: VerdictLevel };
 
 /** `index` is the finding's place in the list that was judged. */
 export interface VerdictCause extends Cause<
-  JudgedFinding & { readonly standing: Standing; readonly index: number }
+  JudgedFinding & { readonly standing: CauseStanding; readonly index: number }
 > {
-  readonly standing: Standing;
+  readonly standing: CauseStanding;
 }
 
 /** The health of a cluster, from `clusterVerdict`. */

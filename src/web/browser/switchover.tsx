@@ -32,7 +32,7 @@ export function Switchover({ view: { switchover, waits } }: { readonly view: Pag
               <span class="bar" style={{ left: percent(lengthOf(i)), width: percent(ms) }} />
             </span>
             <span class="number">{formatElapsed(ms)}</span>
-            {error !== '' && <p>failed{message.includes(error) ? '' : `: ${error}`}</p>}
+            {error !== '' && <p>failed: {error}</p>}
           </li>
         ))}
       </ol>

@@ -114,16 +114,18 @@ export class Collector {
     this.#live = { ...this.#live, [name]: value };
     const now = Date.now();
     this.#switchover.see(this.#live, now);
-    if (name === 'topology') this.#seeLoss();
+    if (name === 'topology' || name === 'coordination') this.#seeLoss();
     if (name === 'proxies') this.#waits.see(this.#live.proxies?.proxies ?? [], now);
     else this.#checkNow.now();
     this.#drawNow.now();
   }
 
   #seeLoss(): void {
-    const { topology, request } = this.#live;
-    // If only pgcm on the primary is silent, its PostgreSQL may still serve.
-    if (topology?.primary.state === 'lost' && !isReportedUp(topology) && request?.phase !== 'pause')
+    const { topology, request, coordination } = this.#live;
+    // If only pgcm on the primary is silent, or has just started, its PostgreSQL may still serve.
+    const state = coordination?.reports.find(({ name }) => name === topology?.primary.name)?.state;
+    const mayServe = isReportedUp(topology) || state === 'unknown' || request?.phase === 'pause';
+    if (topology?.primary.state === 'lost' && !mayServe)
       this.#loss = { name: topology.primary.name, until: Infinity };
     else if (this.#loss?.until === Infinity) this.#loss = { ...this.#loss, until: monotonic() };
   }

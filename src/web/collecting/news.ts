@@ -58,10 +58,8 @@ export function withNews(
     isOutdated && live.proxies
       ? proxyTrouble({ ...NO_FACTS, proxies: { kind: 'answer', value: live.proxies } })
       : [];
-  const news = [
-    ...(gone ? [statusFinding('primary-just-lost', [], { member: gone.name })] : []),
-    ...reported.filter((one) => !known.has(keyOf(one))),
-  ];
+  const loss = gone ? [statusFinding('primary-just-lost', [], { member: gone.name })] : [];
+  const news = [...loss, ...reported].filter((one) => !known.has(keyOf(one)));
   const isAtWork =
     status.verdict.level === 'busy' || status.findings.some(({ isRunning }) => isRunning === true);
   const situation = {

@@ -24,6 +24,7 @@ const START = 'start that host, or run there: systemctl status pgcm-supervise';
 const UNUSABLE_STATES: ReadonlyMap<string, string> = new Map([
   ['starting', 'accepts no connections yet'],
   ['stopping', 'is shutting down'],
+  ['unknown', 'is in an unknown state'],
   ['hanging', 'hangs'],
   ['giving-up', 'runs, but cannot serve'],
 ]);

@@ -9,15 +9,16 @@ export const BEGINNINGS = { well: 'All is well.', busy: 'Busy:', unknown: 'Not s
 
 /** By code or kind: the gist of those findings whose own text is too long for the first line. */
 // prettier-ignore
-const GISTS: ReadonlyMap<string, (hosts: string) => string> = new Map(Object.entries({
+const GISTS: ReadonlyMap<string, (hosts: string, count: number) => string> = new Map(Object.entries({
   'readers-wait': (hosts: string) => `readers wait for a connection at ${hosts}`,
   'clients-wait': (hosts: string) => `clients wait for a connection at ${hosts}`,
   'clients-held': (hosts: string) => `no primary is found by ${hosts}`,
   'bouncer-silent': (hosts: string) => `PgBouncer does not answer at ${hosts}`,
   'vanished-proxy': (hosts: string) => `etcd no longer lists ${hosts}`,
-  'member-unreported': (hosts: string) => `no report comes from ${hosts}`,
+  'member-unreported': (hosts: string, count: number) => `${hosts} ${count === 1 ? 'is' : 'are'} offline`,
   'inspection-unanswered': (hosts: string) => `pgcm supervise does not answer on ${hosts}`,
   'inspection-incomplete': (hosts: string) => `some checks got no answer on ${hosts}`,
+  'primary-unseen': () => 'the primary does not report, but a standby still streams',
   'etcd-silent': () => 'this host cannot read from etcd',
   'etcd-member-down': (hosts: string) => `etcd does not work on ${hosts}`,
   'nobody-entitled': () => 'no running member has every acknowledged commit',
@@ -58,7 +59,7 @@ export const verdictPart = problems({
   'verdict-problem': trouble('problem'),
 
   'worst-cause': ({ kind, code, alike }: { kind: string; code: string; alike: AlikeFindings<Finding> }) =>
-    [(GISTS.get(code) ?? GISTS.get(kind))?.(hostNames(alike.all)) ?? describeAlike(alike)],
+    [(GISTS.get(code) ?? GISTS.get(kind))?.(hostNames(alike.all), alike.all.length) ?? describeAlike(alike)],
   'work-planned': () => ['planned work is running'],
   'work-repair': ({ names }: Names) => [`pgcm is bringing back ${names.join(' and ')}`],
   'work-switchover': () => ['a switchover is running'],

@@ -116,7 +116,7 @@ function standingsIn(situation: ClusterSituation, hasWork: boolean): (one: Judge
   const isUnseen = findings.some((one) => statusFinding.is(one, 'primary-unseen'));
   const [silent, another] = members.filter(({ online }) => online === false);
   const isGuess = (one: JudgedFinding): boolean =>
-    ['no-primary', 'no-sync-standby'].includes(one.kind) ||
+    ['no-primary', 'no-sync-standby', 'outdated-report'].includes(one.kind) ||
     (one.kind === 'member-down' && another === undefined && isAbout(one, silent?.name ?? ''));
   return (one) => {
     if (one.level === 'note') return 'note';

@@ -319,7 +319,8 @@ export function nodeGaps(
 export const silentInEtcd = (facts: Facts, keys?: readonly EtcdRead[]): readonly string[] =>
   etcdGaps(facts, keys).map(({ text }) => text);
 
-export const silentNodes = (facts: Facts): readonly string[] => nodeGaps(facts).map(({ text }) => text);
+export const silentNodes = ({ nodes }: Facts): readonly string[] =>
+  nodes.flatMap(({ inspection }) => (inspection.kind === 'failure' ? inspection.error : []));
 
 /** Returns the name of a node for messages, or its endpoint if the node has reported no name. */
 export function labelOf({ name, api }: NodeFacts): string {

@@ -1,5 +1,4 @@
-/** A healthy cluster behind the real checks of `pgcm status`. It is made anew before each test. */
-import { beforeEach } from 'node:test';
+/** A healthy cluster behind the real checks of `pgcm status`. Call `resetCluster` before each test. */
 import type { NodeInspection } from '../../src/domain/checks/inspection.js';
 import type { NodeApi } from '../../src/domain/cluster/node-api.js';
 import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
@@ -39,7 +38,7 @@ export let topology: PublishedTopology | undefined;
 export const publishNoTopology = (): void => (topology = undefined);
 export const nodes: Record<string, NodeInspection | Error | 'hangs'> = {};
 
-beforeEach(() => {
+export function resetCluster(): void {
   routes = new FakeRoutes();
   routes.put('10.77.0.11');
   lock = new FakeLock();
@@ -61,7 +60,7 @@ beforeEach(() => {
     primary: { state: 'up', name: 'pg01', since: '2026-01-01T21:00:00Z' },
   };
   for (const name of names) nodes[name] = inspectionOf(name);
-});
+}
 
 export function inspectionOf(name: string, parts: Partial<NodeInspection> = {}): NodeInspection {
   const primary = name === 'pg01';

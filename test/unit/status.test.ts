@@ -40,6 +40,7 @@ import {
   routes,
   statusText,
   topology,
+  resetCluster,
 } from '../fakes/status-cluster.js';
 
 const isWell = ({ verdict }: ClusterStatus): boolean => verdict.level === 'well';
@@ -52,6 +53,8 @@ const withCode = ({ findings }: ClusterStatus, code: string): readonly Finding[]
   findings.filter((one) => one.code === code);
 
 describe('the status during routine work', () => {
+  beforeEach(resetCluster);
+
   function managerSays(obstacles: readonly Finding[], parts: Partial<Topology> = {}): void {
     const manager = { topology: { ...healthyTopology(), ...parts }, obstacles, moves: [] };
     for (const name of names) nodes[name] = inspectionOf(name, { manager });
@@ -131,6 +134,8 @@ describe('the status during routine work', () => {
 });
 
 describe('the status of a healthy cluster', () => {
+  beforeEach(resetCluster);
+
   it('shows the role and replication state of every member, and no problems', async () => {
     history.reports = [reportOf('run-0')];
     const status = await look();
@@ -454,6 +459,8 @@ describe('the status of a healthy cluster', () => {
 });
 
 describe('if all nodes are still supervised by the older tool pgsql-cluster-manager', () => {
+  beforeEach(resetCluster);
+
   beforeEach(() => {
     const unsupported = new PgcmError('unsupported', 'Inspect: 12 UNIMPLEMENTED');
     for (const name of names) nodes[name] = unsupported;
@@ -486,6 +493,8 @@ describe('if all nodes are still supervised by the older tool pgsql-cluster-mana
 });
 
 describe('the section "Wrong" of the status', () => {
+  beforeEach(resetCluster);
+
   const cases: readonly (readonly [string, () => void, string])[] = [
     ['a missing route', () => routes.remove(), 'no-route'],
     ['a route that is not a valid address', () => routes.putBad('"x" is no address'), 'no-route'],
@@ -615,6 +624,8 @@ describe('the section "Wrong" of the status', () => {
 });
 
 describe('the section "Not known" of the status', () => {
+  beforeEach(resetCluster);
+
   it('includes a node that does not answer in time', async () => {
     nodes['pg02'] = new PgcmError('unavailable', 'pg02:8080: connection refused');
     nodes['pg03'] = 'hangs';
@@ -665,6 +676,8 @@ describe('the section "Not known" of the status', () => {
 });
 
 describe('the switchover history', () => {
+  beforeEach(resetCluster);
+
   it('shows each report with its steps, failures and findings', () => {
     const blocker = {
       weight: 'overridable',
@@ -711,6 +724,8 @@ describe('the switchover history', () => {
 });
 
 describe('hosts that were only paused', () => {
+  beforeEach(resetCluster);
+
   const now = new Date('2026-01-02T00:10:00Z');
 
   function paused(member: string, minutesAgo: number, span: number): readonly JournalEntry[] {

@@ -1,14 +1,16 @@
 import assert from 'node:assert/strict';
-import { describe, it } from 'node:test';
+import { beforeEach, describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { JournalEntry } from '../../src/domain/operations/operation.js';
 import { type ClusterStatus, type StatusSources as Sources } from '../../src/checks/status.js';
 import { proxyOf } from '../fakes/proxies.js';
 import type { HostReport } from '../../src/domain/operations/upkeep.js';
 import { journalEntry } from '../../src/adapters/etcd/stores/operations/operation-records.js';
-import { addressOf, look, never, nodes, proxies, statusText } from '../fakes/status-cluster.js';
+import { addressOf, look, never, nodes, proxies, statusText, resetCluster } from '../fakes/status-cluster.js';
 
 describe('the words and the advice of pgcm status', () => {
+  beforeEach(resetCluster);
+
   it('says how to start a PgBouncer that is stopped', async () => {
     proxies.put(proxyOf('app01', { error: 'connect ENOENT; check that this PgBouncer runs, and more' }));
     assert.match(statusText(await look()), /Next: .*app01.*systemctl start pgbouncer/);
@@ -42,6 +44,8 @@ describe('the words and the advice of pgcm status', () => {
 });
 
 describe('certificates and updates', () => {
+  beforeEach(resetCluster);
+
   const [soon, later] = ['2026-01-10T00:00:00Z', '2030-01-01T00:00:00Z'];
   const host = (name: string, parts: Partial<HostReport>): HostReport => ({
     name,
@@ -109,6 +113,8 @@ describe('certificates and updates', () => {
 });
 
 describe('hosts that were only paused', () => {
+  beforeEach(resetCluster);
+
   const now = new Date('2026-01-02T00:10:00Z');
 
   function paused(member: string, minutesAgo: number, span: number): readonly JournalEntry[] {

@@ -1,11 +1,10 @@
 import { causesOf, hostsOf, seemsLost } from '../domain/checks/causes.js';
-import { rowOf, type KindRow } from '../domain/checks/finding-kinds.js';
+import { LEVELS, rowOf, type KindRow } from '../domain/checks/finding-kinds.js';
 import { under } from '../domain/checks/finding.js';
 import {
   byUrgency,
   isDueToPlannedWork,
   isRunningJob,
-  LEVELS,
   type ClusterVerdict,
   type JudgedFinding,
   type CauseStanding,

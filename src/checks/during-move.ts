@@ -1,5 +1,5 @@
 import { nextHosts, type MoveIn, isUnderWay } from '../domain/move/move-in.js';
-import { levelOf } from '../domain/checks/verdict.js';
+import { levelOf } from '../domain/checks/finding-kinds.js';
 import { asNotice, under, type Finding } from '../domain/checks/finding.js';
 import { circumstance, statusFinding } from '../domain/problems/judge/findings.js';
 

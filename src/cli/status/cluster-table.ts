@@ -3,7 +3,7 @@ import { counted, LONGEST_ENTRY, plain, plainUpTo } from '../text/format.js';
 import type { ClusterList, ListedCluster } from './clusters.js';
 import { problemLines, TONES } from './problems.js';
 import { table } from './tables.js';
-import { LEVELS } from '../../domain/checks/verdict.js';
+import { LEVELS } from '../../domain/checks/finding-kinds.js';
 import { BEGINNINGS } from '../../domain/problems/judge/verdict.js';
 
 /** The text of `pgcm status --all`. */

@@ -27,7 +27,7 @@ import { pauseRequest } from '../../adapters/etcd/stores/switchover/pause-reques
 import { proxyState, seenProxy } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
 import { certificateEnd } from '../../adapters/etcd/stores/hosts/host-reports.js';
 import { problemData } from '../../adapters/etcd/stores/problem-fields.js';
-import { LEVELS } from '../../domain/checks/verdict.js';
+import { LEVELS } from '../../domain/checks/finding-kinds.js';
 import { plainValues, type Problem } from '../../domain/problems/problem.js';
 
 const coded = {

@@ -206,3 +206,14 @@ const OF_NEWER_RELEASE: KindRow = { status: 'problem', switchover: 'forbids', al
 
 export const rowOf = (kind: string): KindRow =>
   Object.hasOwn(findingKinds, kind) ? findingKinds[kind as FindingKind] : OF_NEWER_RELEASE;
+
+export function levelOf(found: {
+  readonly kind: string;
+  readonly weight: string;
+}): 'problem' | 'unknown' | 'note' {
+  const { status = 'note' } = rowOf(found.kind);
+  return found.weight === 'notice' ? 'note' : status === 'needed' ? 'problem' : status;
+}
+
+/** The levels of a verdict, the worst first. `busy`: pgcm's own work explains what is amiss. */
+export const LEVELS = ['problem', 'unknown', 'busy', 'well'] as const;

@@ -1,15 +1,12 @@
 import type { Problem } from '../problems/problem.js';
 import type { Cause, PlacedFinding } from './causes.js';
-import { rowOf, type Severity } from './finding-kinds.js';
+import { levelOf, rowOf, type LEVELS, type Severity } from './finding-kinds.js';
 import { describeFinding, type Finding } from './finding.js';
 
 export interface JudgedFinding extends PlacedFinding {
   readonly level: 'problem' | 'unknown' | 'note';
   readonly severity: Severity | 'none';
 }
-
-/** The worst comes first. `busy`: pgcm's own work explains what is amiss. */
-export const LEVELS = ['problem', 'unknown', 'busy', 'well'] as const;
 
 export type VerdictLevel = (typeof LEVELS)[number];
 
@@ -48,11 +45,6 @@ export interface HealthVerdict {
   readonly wrong: readonly string[];
   readonly unknown: readonly string[];
   readonly notes: readonly string[];
-}
-
-export function levelOf({ kind, weight }: Finding): JudgedFinding['level'] {
-  const { status = 'note' } = rowOf(kind);
-  return weight === 'notice' ? 'note' : status === 'needed' ? 'problem' : status;
 }
 
 export function judge(all: readonly PlacedFinding[], isPlanned?: (found: Finding) => boolean): HealthVerdict {

@@ -4,6 +4,7 @@ import { under } from '../domain/checks/finding.js';
 import {
   byUrgency,
   isDueToPlannedWork,
+  isOfReaders,
   isRunningJob,
   type ClusterVerdict,
   type JudgedFinding,
@@ -54,7 +55,8 @@ export function clusterVerdict(situation: ClusterSituation): ClusterVerdict {
   const causes = [...LEVELS, 'note'].flatMap((one) => ranked.filter(({ standing }) => standing === one));
   const level = worstOf(causes.map(({ standing }) => standing));
   const [worst, ...others] = causes.filter(({ standing }) => standing === level);
-  const { kind = '', code = '' } = worst?.first ?? {};
+  const { kind = '', code: own = '' } = worst?.first ?? {};
+  const code = worst && isOfReaders(worst.first) ? 'readers-wait' : own;
   const hosts = [...new Set(worst?.all.flatMap((one) => one.hosts))];
   const cause = level === 'busy' ? work : worst && part('worst-cause', hosts, { kind, code, alike: worst });
   const primary = aboutPrimary(members);
@@ -167,7 +169,7 @@ function answersIn(
     // Without etcd, nobody is confirmed as the primary, but the last one goes on.
     if (one.kind === 'no-primary' && primary !== undefined) return 'failover';
     if (one.kind === 'stale-proxy' && seemsLost(one.hosts[0] ?? '', findings)) return undefined;
-    if (one.code === 'readers-wait') return 'spare';
+    if (isOfReaders(one)) return 'spare';
     // On a standby, it would harm clients only after a failover.
     return weight === 'needed' && !one.hosts.includes(primary ?? '') ? undefined : harms;
   };
@@ -197,7 +199,9 @@ function answersIn(
     if (primary === undefined) return at('unknown', part('writes-unanswered', []));
     if (ofClients.length > 0) return at('problem', part('writes-may-fail', [], { kinds: ofClients }));
     if (proxies === undefined) return at('unknown', part('writes-without-proxies', [], { primary }));
-    return isOutdated ? unknown : at('well', part('writes-work', [], { doReadersWait: has('readers-wait') }));
+    return isOutdated
+      ? unknown
+      : at('well', part('writes-work', [], { doReadersWait: serious.some(isOfReaders) }));
   }
 
   function data(): VerdictAnswer {

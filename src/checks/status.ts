@@ -35,7 +35,7 @@ import { judge, type ClusterVerdict, type HealthVerdict } from '../domain/checks
 import { duringMove } from './during-move.js';
 import type { MoveIn } from '../domain/move/move-in.js';
 import type { LostCommits } from '../domain/replication/recovery.js';
-import { asNotice, under, type Finding } from '../domain/checks/finding.js';
+import { under, type Finding } from '../domain/checks/finding.js';
 import type { MemberReport } from '../domain/cluster/coordination.js';
 import { isIdle } from '../domain/cluster/doing.js';
 import { memberIn } from '../domain/operations/spec.js';
@@ -231,7 +231,7 @@ export async function clusterStatus(
       return { text: verdictPart('primary-was-deposed', []).text };
     if (memberIn(known.spec, report.name).maintenance && report.step === undefined)
       return { text: circumstance('under-member-maintenance', report.name, {}).text };
-    return { text: doingText(report), isIdle: isIdleText(report.doing) };
+    return { text: doingText(report), isIdle: isIdle(report) };
   };
   const status: Omit<ClusterStatus, 'verdict'> = {
     ...judge(placed(explained, facts), isPlanned),

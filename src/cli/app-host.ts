@@ -37,11 +37,3 @@ export function isOperator(apis: readonly NodeApi[], timeout: Limit, signal: Abo
   };
   return Promise.any(apis.map(ask)).catch(() => false);
 }
-
-export const APP_HOST_MAY_NOT = 'this is an application host, which may not move the primary';
-
-/** @param endpoints the failover APIs of the database hosts, if they are known */
-export function whereToFailover(endpoints: readonly string[]): string {
-  const hosts = endpoints.map((endpoint) => endpoint.replace(/:\d+$/, '')).join(', ');
-  return `on ${hosts === '' ? 'a database host' : `one of the database hosts ${hosts}`}, run: sudo pgcm failover`;
-}

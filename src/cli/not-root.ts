@@ -18,7 +18,9 @@ export async function withAdviceOnRights(error: unknown, request: LoadRequest): 
 async function adviceOnAppHost(request: LoadRequest): Promise<string | undefined> {
   // Without a command, loadConfig reads no keys.
   const loaded = await loadConfig({ ...request, command: undefined }).catch(() => undefined);
-  const { APP_HOST_MAY_NOT, isAppHost, whereToFailover } = await import('./app-host.js');
+  const { isAppHost } = await import('./app-host.js');
   if (loaded === undefined || loaded.config['dry-run'] || !(await isAppHost(loaded.config))) return undefined;
-  return `${APP_HOST_MAY_NOT}: ${whereToFailover([])}`;
+  const { clusterFinding } = await import('../domain/problems/switchover/cluster.js');
+  const { text, wayOut } = clusterFinding('run-on-application-host', [], { databaseHosts: [] });
+  return `${text}: ${wayOut}`;
 }

@@ -13,6 +13,8 @@ import { monotonic } from '../util/time/clock.js';
 import { untilAborted } from '../util/time/deadline.js';
 import { untilIdle } from '../util/time/idle.js';
 import { anyChanged, Latest } from '../util/tasks/latest.js';
+import { describeError, hasCode } from '../domain/errors.js';
+import { WakeUp } from '../util/tasks/wake-up.js';
 import { runServices, type Service } from '../util/tasks/service-group.js';
 import { periodically } from '../util/tasks/periodically.js';
 import type { RouteState, VerifiedRoute } from './routing/route-applier.js';
@@ -72,6 +74,7 @@ export class Registrar implements Service {
   readonly #public = new Latest<readonly string[]>([]);
   readonly #listen = new Latest<ProxyState['listen']>(undefined);
   readonly #packetRuleError = new Latest<string | undefined>(undefined);
+  readonly #inspectNow = new WakeUp();
   #published: ProxyState | undefined;
   /** Backends come and go all the time. Thousands of proxies must not write each change to etcd. */
   readonly #backendWrites = new WriteBudget(10, proxyRounds.inspection);
@@ -100,12 +103,26 @@ export class Registrar implements Service {
     if (failure !== undefined) throw failure.error;
   }
 
+  /** Reports a PgBouncer that has let another command time out. The next regular inspection would be much later. */
+  noteError(bouncer: object, error: unknown): void {
+    const { bouncers, pauses } = this.#options;
+    if (!hasCode(error, 'timed-out') || pauses.status.value.reasons.length > 0) return;
+    const failed = (one: InspectedBouncer): InspectedBouncer => ({
+      ...one,
+      inspection: { ...one.inspection, error: describeError(error) },
+    });
+    this.#inspections.set(
+      this.#inspections.value.map((one, at) => (bouncers[at] === bouncer ? failed(one) : one)),
+    );
+    this.#inspectNow.now();
+  }
+
   async #inspectForever(signal: AbortSignal): Promise<void> {
     const { bouncers, follows, timeout, pauses, hold, lookInterval = proxyRounds.inspection } = this.#options;
     // pgcm refuses a switchover while a PgBouncer is reported as down, so we must notice quickly when it is back.
     const works = (): boolean => this.#inspections.value.every(({ inspection }) => inspection.error === '');
     const interval = (): Milliseconds => (works() ? lookInterval : RETRY_INTERVAL);
-    await periodically({ interval, first: 'at once' }, signal, async () => {
+    await periodically({ interval, first: 'at once', wake: this.#inspectNow }, signal, async () => {
       if (this.#inspections.value.length > 0 && works()) await this.#options.waitingClients.giveWay(signal);
       if (signal.aborted) return;
       // During a pause, an inspection could delay the RESUME, so skip it. PauseManager polls the PgBouncers in the

@@ -13,7 +13,7 @@ import { checkupWith, slotWith } from '../fakes/checkup.js';
 import { FakeNode, inspection, mandate } from '../fakes/node.js';
 import { eventually } from '../support/eventually.js';
 import { serve, type Served } from './api-server.js';
-import { notice } from '../../src/domain/checks/finding.js';
+import { notice } from '../support/made-up-findings.js';
 import type { FindingKind } from '../../src/domain/checks/finding-kinds.js';
 
 const never = new AbortController().signal;

@@ -33,7 +33,9 @@ export const mandate: Mandate = {
 
 /** The obstacle of a member that Pacemaker keeps in standby mode. */
 export const awayObstacle = (member: string): Finding =>
-  withoutSubject(asNotice(pacemakerFinding('pacemaker-node-away', member, { causes: ['standby'], hasLockFile: false })));
+  withoutSubject(
+    asNotice(pacemakerFinding('pacemaker-node-away', member, { causes: ['standby'], hasLockFile: false })),
+  );
 
 /** A sample `inspect` response from a primary, with data in every section. */
 export function inspection(): NodeInspection {
@@ -42,7 +44,11 @@ export function inspection(): NodeInspection {
     proxy: 'pg01-proxy',
     manager: {
       topology: healthyTopology(),
-      obstacles: [withoutSubject(pacemakerFinding('pacemaker-ban', 'pg02', { id: 'cli-ban-x', resource: 'pg', role: 'Promoted' }))],
+      obstacles: [
+        withoutSubject(
+          pacemakerFinding('pacemaker-ban', 'pg02', { id: 'cli-ban-x', resource: 'pg', role: 'Promoted' }),
+        ),
+      ],
       moves: [mandate.switchover],
     },
     postgres: {

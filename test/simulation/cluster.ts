@@ -1,7 +1,7 @@
 import { setMaxListeners } from 'node:events';
 import type { Config } from '../../src/config/options.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
-import { finding } from '../../src/domain/checks/finding.js';
+import { finding } from '../support/made-up-findings.js';
 import type { OperationPause } from '../../src/domain/operations/upgrade.js';
 import { describeError, PgcmError } from '../../src/domain/errors.js';
 import type { Operation, SwitchoverJob } from '../../src/domain/operations/operation.js';

@@ -238,7 +238,7 @@ describe('pgcm cleanup', () => {
     const left = (await clean()).join('\n');
     assert.match(
       left,
-      /no node could tell whether the cluster manager still has a request to move the primary: pg01:8080, .*: connection refused/,
+      /no node could tell whether the cluster manager still has a request to move the primary: .*connection refused/,
     );
     assert.equal(await lock.owner(), undefined);
     assert.equal(

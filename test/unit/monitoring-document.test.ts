@@ -7,7 +7,7 @@ import { packageFile } from '../../src/util/files/package-root.js';
 import { headingsIn, textOf } from '../support/manual.js';
 import { withFindingWeights } from '../../scripts/docs/findings.js';
 import { findingKinds, rowOf, type FindingKind } from '../../src/domain/checks/finding-kinds.js';
-import { finding, notice } from '../../src/domain/checks/finding.js';
+import { finding, notice } from '../support/made-up-findings.js';
 import { judge } from '../../src/domain/checks/verdict.js';
 
 const document = readFileSync(packageFile('docs/monitoring.md'), 'utf8');

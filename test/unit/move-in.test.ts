@@ -21,7 +21,8 @@ import {
 import { EMPTY_SPEC, memberIn, withMember } from '../../src/domain/operations/spec.js';
 import { ownRules } from '../../src/setup/takeover/own-lines.js';
 import { judge } from '../../src/domain/checks/verdict.js';
-import { finding, type Finding } from '../../src/domain/checks/finding.js';
+import { type Finding } from '../../src/domain/checks/finding.js';
+import { finding } from '../support/made-up-findings.js';
 
 const names = ['a', 'b', 'c'];
 
@@ -184,30 +185,29 @@ describe('pgcm status during a move', () => {
       moveWith('in', 'pgcm', 'pgcm', 'pgcm'),
     );
   const advice = (all: readonly Finding[]): string[] =>
-    all.flatMap(({ weight, wayOut }) => (weight === 'notice' || wayOut === '' ? [] : wayOut));
+    all.flatMap(({ weight, wayOut, code }) => (weight === 'notice' || wayOut === '' ? [] : code));
+  const moveIn = (all: readonly Finding[]): unknown[] => [judge(all).findings[0]?.level, all[0]?.values];
 
   it('advises only to continue, in both directions', () => {
     const moving = duringMove(found, moveWith('in', 'former', 'nobody', 'former'), false);
-    assert.deepEqual(judge(moving).wrong, [
-      'pgcm move-in has not finished (run pgcm move-in on c)',
-      'Patroni is paused',
-    ]);
-    assert.deepEqual(advice(duringMove(found, moveWith('back', 'pgcm', 'nobody', 'nobody'), true)), [
-      'run pgcm move-back on a',
-    ]);
+    assert.deepEqual(moveIn(moving), ['problem', { direction: 'in', names: ['c'] }]);
+    assert.deepEqual([judge(moving).wrong.length, advice(moving)], [2, ['move-unfinished']]);
+    const back = duringMove(found, moveWith('back', 'pgcm', 'nobody', 'nobody'), true);
+    assert.deepEqual(
+      [advice(back), back[0]?.values],
+      [['move-unfinished'], { direction: 'back', names: ['a'] }],
+    );
   });
 
   it('judges the cluster as usual once it has two members', () => {
     const status = duringMove(found, withSetUp('a', 'b'), true);
-    assert.deepEqual(advice(status), [paused.wayOut]);
-    assert.deepEqual(judge(status).notes, ['pgcm move-in has not finished (run pgcm move-in on c)']);
+    assert.deepEqual(advice(status), [paused.code]);
+    assert.deepEqual(moveIn(status), ['note', { direction: 'in', names: ['c'] }]);
     assert.equal(duringMove(found, withSetUp(...names), true), found);
   });
 
   it('sends the user of a host that is still set up for the former manager to a database host', () => {
-    assert.deepEqual(advice(duringMove([], withSetUp(...names), false)), [
-      'run pgcm status on a database host',
-    ]);
+    assert.deepEqual(advice(duringMove([], withSetUp(...names), false)), ['host-left-by-move']);
   });
 });
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
-import { finding } from '../../src/domain/checks/finding.js';
+import { finding } from '../support/made-up-findings.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';

@@ -25,7 +25,7 @@ const answersOf = ({ writes, data, failover }: ClusterVerdict): string =>
 const kindsOf = ({ causes }: ClusterVerdict): string[][] =>
   causes.map((cause) => [cause, ...cause.consequences].map(({ first }) => first.kind));
 const offline: MemberStatus = { ...pg01, role: 'unknown', online: false, timeline: undefined };
-const readersWait = { ...ofProxy('clients-wait', 'app1'), code: 'readers-wait' };
+const readersWait = { ...ofProxy('clients-wait', 'app1'), values: { endpoint: 'read-only' } };
 
 describe('the verdict', () => {
   it('answers whether clients can write, whether data is at risk, and whether a failover would work', () => {

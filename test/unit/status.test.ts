@@ -78,7 +78,7 @@ describe('the status during routine work', () => {
     const members = healthyTopology().members.map((one) =>
       one.name === 'pg03' ? { ...one, role: 'stopped' as const } : one,
     );
-    const away = awayNotice('pg03', 'in standby mode', 'run: come-back');
+    const away = awayObstacle('pg03');
     managerSays([away], { members });
     change('pg03', undefined);
     const status = await look();

@@ -8,7 +8,7 @@ import { operationNotes } from '../../src/checks/operation-notes.js';
 import { plannedIn } from '../../src/checks/planned-work.js';
 import { parseAddress } from '../../src/domain/address.js';
 import { mustYield } from '../../src/domain/backup/backup-schedule.js';
-import { finding } from '../../src/domain/checks/finding.js';
+import { finding } from '../support/made-up-findings.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import { silentLog as log } from '../../src/domain/log.js';
 import { jobInWay, jobsIn } from '../../src/domain/operations/jobs.js';

@@ -160,7 +160,7 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
       state: '',
     };
     const awaited = statusFinding('switchover-awaits-transaction', 'pg01', transaction);
-    const readers = { ...ofProxy('clients-wait', 'app1'), code: 'readers-wait' };
+    const readers = { ...ofProxy('clients-wait', 'app1'), values: { endpoint: 'read-only' } };
     const unsure = 'Not sure: pgcm supervise does not answer on pg02.';
     // prettier-ignore
     for (const [{ headline }, text] of [

@@ -17,11 +17,12 @@ import { switchOverOrBack } from '../../operations/switchover/way-back.js';
 import { switchoverReport } from '../../adapters/etcd/stores/switchover/history-store.js';
 import { planJson } from '../text/json.js';
 import { Interrupted } from '../../util/tasks/interrupt.js';
-import { APP_HOST_MAY_NOT, isAppHost, isOperator, whereToFailover } from '../app-host.js';
+import { isAppHost, isOperator } from '../app-host.js';
 import type { Command, CommandContext } from '../context.js';
 import { apiEndpoints, apiIdentity, coordinationStore, openEtcd } from '../../daemons/parts.js';
 import { wireSwitchover, withFastPolls } from './wiring.js';
-import { finding, notice, type Finding } from '../../domain/checks/finding.js';
+import { asNotice, type Finding } from '../../domain/checks/finding.js';
+import { clusterFinding } from '../../domain/problems/switchover/cluster.js';
 import { idInAttempt } from '../../domain/operations/operation.js';
 import { compileMessages } from '../../adapters/grpc/proto.js';
 
@@ -94,8 +95,9 @@ async function callerFindings(
 ): Promise<readonly Finding[]> {
   if (!(await isAppHost(config)) || (await isOperator(apis, config['health-check-timeout'], signal)))
     return [];
-  const wayOut = whereToFailover(apis.map(({ endpoint }) => endpoint));
-  return [(config['dry-run'] ? notice : finding)('application-host', '', APP_HOST_MAY_NOT, wayOut)];
+  const databaseHosts = apis.map(({ endpoint }) => endpoint.replace(/:\d+$/, ''));
+  const found = clusterFinding('run-on-application-host', [], { databaseHosts });
+  return [config['dry-run'] ? asNotice(found) : found];
 }
 
 function interruptOf(reason: unknown): Interrupt {

@@ -416,21 +416,25 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       ...holding,
       registrar,
       ...others.services,
-      poolRound([
-        holding.length > 0 ? trouble : undefined,
-        standbys,
-        pooled && waitingClients.deferring(pooled),
-        ...waiting,
-        ...paths.values(),
-        // Its RELOAD can wait until the clients are resumed.
-        parts.siteCopy &&
-          skippedWhile(() => pauses.pausing.value || waitingClients.comeFirst, parts.siteCopy),
-        ...[
-          ...keepers,
-          ...keeperOf(parts.endpoints?.readOnly?.bouncer),
-          ...all.map((bouncer) => overrideChore(bouncer, () => pauses.pausing.value)),
-        ].map((one) => waitingClients.deferring(one)),
-      ]),
+      poolRound(
+        [
+          holding.length > 0 ? trouble : undefined,
+          standbys,
+          pooled && waitingClients.deferring(pooled),
+          ...waiting,
+          ...paths.values(),
+          // Its RELOAD can wait until the clients are resumed.
+          parts.siteCopy &&
+            skippedWhile(() => pauses.pausing.value || waitingClients.comeFirst, parts.siteCopy),
+          ...[
+            ...keepers,
+            ...keeperOf(parts.endpoints?.readOnly?.bouncer),
+            ...all.map((bouncer) => overrideChore(bouncer, () => pauses.pausing.value)),
+          ].map((one) => waitingClients.deferring(one)),
+        ],
+        undefined,
+        (bouncer, error) => registrar.noteError(bouncer, error),
+      ),
       ...outputs,
       ...(clients ? [clients] : []),
       ...(rehearsal ? [rehearsal] : []),

@@ -1,5 +1,5 @@
 import { oneLine } from '../one-line.js';
-import { uncoded, type Problem } from '../problems/problem.js';
+import type { Problem } from '../problems/problem.js';
 import { rowOf, type FindingKind } from './finding-kinds.js';
 
 /** A problem that a check has found, for `pgcm status` or for a switchover. */
@@ -30,22 +30,6 @@ export const under = (circumstance: Problem, found: Finding): Finding => ({
   circumstance,
   wayOut: circumstance.wayOut,
 });
-
-/** SCAFFOLD: goes when the last caller uses a section of the catalogue. */
-export const finding = (kind: FindingKind, subject: string, text: string, wayOut = ''): Finding => ({
-  ...weighed(
-    {
-      ...uncoded(text),
-      hosts: subject === '' ? [] : subject.replace(/^prox(?:y|ies) /, '').split(', '),
-      wayOut,
-    },
-    kind,
-  ),
-  subject,
-});
-
-/** SCAFFOLD: goes with `finding`. */
-export const notice: typeof finding = (...parts) => asNotice(finding(...parts));
 
 /** Whether the finding names data that a move of the primary loses, or may lose. */
 export const isLoss = ({ kind }: Finding): boolean => rowOf(kind).switchover === 'loss';

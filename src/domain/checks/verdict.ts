@@ -67,12 +67,16 @@ export const isDueToPlannedWork = ({ kind, level, severity }: JudgedFinding): bo
 export const isRunningJob = ({ kind, isRunning = false }: Finding): boolean =>
   isRunning || kind === 'turn' || kind === 'ca-change' || kind === 'moving';
 
+export const isOfReaders = ({ kind, values }: Finding): boolean =>
+  kind === 'clients-wait' && values['endpoint'] === 'read-only';
+
 export function byUrgency<F extends JudgedFinding>(findings: readonly F[]): readonly F[] {
-  const rankOf = ({ kind, code, level, severity }: JudgedFinding): number => {
+  const rankOf = (one: JudgedFinding): number => {
+    const { kind, code, level, severity } = one;
     if (level === 'note') return 4;
     if (kind === 'moving' || rowOf(kind).harms === 'writes') return 0;
     if (code === 'check-outdated') return 3;
-    return severity === 'critical' && code !== 'readers-wait' ? 1 : 2;
+    return severity === 'critical' && !isOfReaders(one) ? 1 : 2;
   };
   return [...findings].sort((a, b) => rankOf(a) - rankOf(b));
 }

@@ -11,11 +11,13 @@ export type PoolSnapshot = (bouncer: Pick<Bouncer, 'pools'>) => Promise<readonly
 export function poolRound(
   chores: readonly (Chore<PoolSnapshot> | undefined)[],
   interval: Milliseconds = proxyRounds.pools,
+  onError: (bouncer: object, error: unknown) => void = () => undefined,
 ): Service {
   const snapshot = (signal: AbortSignal): PoolSnapshot => {
     const asked = new Map<object, ReturnType<PoolSnapshot>>();
     return (bouncer) => {
-      const pools = asked.get(bouncer) ?? bouncer.pools(signal).catch(() => []);
+      const pools =
+        asked.get(bouncer) ?? bouncer.pools(signal).catch((error: unknown) => (onError(bouncer, error), []));
       asked.set(bouncer, pools);
       return pools;
     };

@@ -33,8 +33,3 @@ export function describeLimit(limit: Limit): string {
   if (typeof limit === 'number') return span;
   return `${span} (${limit.isDerived ? 'depends on ' : ''}${limit.option})`;
 }
-
-/** Whether a message from another host names this option as its time limit. The API carries errors only as text. */
-export function namesOption(message: string, option: string): boolean {
-  return message.includes(`(${option})`);
-}

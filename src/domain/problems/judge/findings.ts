@@ -1,4 +1,3 @@
-import { awayText } from '../../checks/away.js';
 import type { Finding } from '../../checks/finding.js';
 import { describeBackend, type OpenTransaction } from '../../checks/open-transaction.js';
 import { adviceAfterReturn, describeLostCommits, type LostCommits } from '../../replication/recovery.js';
@@ -47,7 +46,7 @@ export const ETCD_READS = Object.keys(IN_ETCD) as readonly EtcdRead[];
 // prettier-ignore
 export const statusFinding = findings({
   'member-down': {
-    'member-away': ({ away }: { away: Finding }) => [awayText(away), away.wayOut],
+    'member-away': ({ away }: { away: Finding }) => [away.text, away.wayOut],
     'member-unreported': ({ isSpare }: { isSpare: boolean }, member) => [
       'this member is offline: its host or its pgcm supervise is down, or cannot write to etcd',
       START + (isSpare ? `. If it is lost for good, run on a database host: pgcm remove ${member}` : ''),
@@ -98,7 +97,6 @@ export const statusFinding = findings({
     'lost-host-returned': ({ lost, isMember }: { lost: LostCommits; isMember: boolean }) =>
       [`A host that was declared lost has returned: ${describeLostCommits(lost)}. ${adviceAfterReturn(lost, isMember)}`],
   },
-  backup: { 'backup-remark': quoting },
   'virtual-address': { 'virtual-address-amiss': quoting },
   unreadable: { 'key-unreadable': quoting },
   'etcd-silent': {

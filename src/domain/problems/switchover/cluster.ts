@@ -44,6 +44,10 @@ export const clusterFinding = findings({
   'wrong-route': { 'route-misses-primary': ({ route, primary, address }: Record<'route' | 'primary' | 'address', string>) => [`clients are sent to ${route}, but the primary ${primary} has the address ${address}`, 'wait a few seconds for pgcm supervise to correct the published address; if the address stays wrong, see the log of pgcm supervise'] },
   // A lock without a holder comes from pgsql-cluster-manager, whose lease is longer.
   'lock-held': { 'failover-lock-held': (lock: Pick<FoundLock, 'holder' | 'key'>) => [`${describeHolder(lock)} holds the failover lock`, `wait until that failover ends. If its process has died, the lock expires after ${lock.holder === undefined ? '60s' : '10s'}. To remove such a stale lock sooner, run: pgcm cleanup`] },
+  'application-host': {
+    'run-on-application-host': (v: { databaseHosts: readonly string[] }) => ['this is an application host, which may not move the primary',
+      `on ${v.databaseHosts.length === 0 ? 'a database host' : `one of the database hosts ${v.databaseHosts.join(', ')}`}, run: sudo pgcm failover`],
+  },
   'other-job': {
     'jobs-unread': ({ error }: { error: ForeignText }) => [`etcd did not say whether another job is running: ${error.text}`, 'repair etcd first'],
     'job-before-switchover': ({ job }: { id: string; job: { text: string; advice: string } }) => [job.text, job.advice],

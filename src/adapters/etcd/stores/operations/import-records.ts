@@ -8,7 +8,7 @@ import {
   sourceTlsModes,
   type ImportState,
 } from '../../../../domain/operations/import.js';
-import { choice, count, flag, id, object, text } from '../json-record.js';
+import { choice, count, flag, id, text } from '../json-record.js';
 import { StoredRecord } from '../stored-record.js';
 import { sparse } from '../../../../util/text/wire-object.js';
 

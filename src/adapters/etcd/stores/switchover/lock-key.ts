@@ -4,7 +4,7 @@ import { hasCode, PgcmError } from '../../../../domain/errors.js';
 import type { LockHolder } from '../../../../domain/stores.js';
 import type { LeaseId } from '../../client/client.js';
 import type { KeyValue } from '../../client/kv.js';
-import { count, id, object, text, flag, sparse } from '../json-record.js';
+import { count, id, text, flag, sparse } from '../json-record.js';
 import { StoredRecord, whyNewer } from '../stored-record.js';
 
 /**

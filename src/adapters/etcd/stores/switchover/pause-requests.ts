@@ -9,7 +9,7 @@ import type { Etcd } from '../../client/client.js';
 import { GuardedKey, type GuardedOutcome } from '../../client/guarded-key.js';
 import type { Compare } from '../../client/kv.js';
 import { follow, type ReadOptions } from '../../client/watch.js';
-import { choice, count, duration, flag, id, list, object, revision, sparse } from '../json-record.js';
+import { choice, count, duration, flag, id, list, revision, sparse } from '../json-record.js';
 import { refuseNewer, StoredRecord } from '../stored-record.js';
 import { keys } from '../keys.js';
 import { lockLostError } from './lock-key.js';

@@ -37,7 +37,6 @@ import type { MoveIn } from '../domain/move/move-in.js';
 import type { LostCommits } from '../domain/replication/recovery.js';
 import { under, type Finding } from '../domain/checks/finding.js';
 import type { MemberReport } from '../domain/cluster/coordination.js';
-import { isIdle } from '../domain/cluster/doing.js';
 import { memberIn } from '../domain/operations/spec.js';
 import { circumstance, statusFinding } from '../domain/problems/judge/findings.js';
 import { verdictPart } from '../domain/problems/judge/verdict.js';
@@ -231,7 +230,7 @@ export async function clusterStatus(
       return { text: verdictPart('primary-was-deposed', []).text };
     if (memberIn(known.spec, report.name).maintenance && report.step === undefined)
       return { text: circumstance('under-member-maintenance', report.name, {}).text };
-    return { text: doingText(report), isIdle: isIdle(report) };
+    return { text: doingText(report), isIdle: report.isIdle === true };
   };
   const status: Omit<ClusterStatus, 'verdict'> = {
     ...judge(placed(explained, facts), isPlanned),

@@ -15,14 +15,15 @@ const endings = {
   crashes: 'echo half a line; exit 1',
 };
 
-for (const [first, second, ...expected] of [
-  ['passes', 'passes', 0, '10 passed, 0 failed, 0 skipped'],
-  ['fails', 'passes', 1, '8 passed, 2 failed, 1 skipped'],
-  ['passes', 'fails', 1, '8 passed, 2 failed, 1 skipped'],
-  ['passes', 'crashes', 1, '5 passed, 1 failed, 0 skipped'],
+for (const [first, second, third, ...expected] of [
+  ['passes', 'passes', 'passes', 0, '15 passed, 0 failed, 0 skipped'],
+  ['fails', 'passes', 'passes', 1, '13 passed, 2 failed, 1 skipped'],
+  ['passes', 'fails', 'passes', 1, '13 passed, 2 failed, 1 skipped'],
+  ['passes', 'passes', 'fails', 1, '13 passed, 2 failed, 1 skipped'],
+  ['passes', 'crashes', 'passes', 1, '10 passed, 1 failed, 0 skipped'],
 ] as const) {
-  it(`.ci/run ends with the total if npm test ${first}, and npm test -- ci ${second}`, () => {
-    const npm = `#!/bin/sh\ncase "$*" in *'test --') ${endings[first]};; *'test -- ci') ${endings[second]};; esac`;
+  it(`.ci/run ends with the total if npm test ${first}, npm test -- ci ${second}, and the run with codes ${third}`, () => {
+    const npm = `#!/bin/sh\ncase "$PGCM_UNWORDED$*" in 1*) ${endings[third]};; *'test --') ${endings[first]};; *'test -- ci') ${endings[second]};; esac`;
     writeFileSync(join(folder, 'npm'), npm, { mode: 0o755 });
     const env = { PATH: `${folder}:${process.env['PATH']}` };
     const { status, stdout } = spawnSync(packageFile('.ci/run'), { env, encoding: 'utf8' });

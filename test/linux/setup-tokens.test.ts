@@ -120,6 +120,7 @@ describe('tokens for new hosts', async () => {
       assert.deepEqual(await useFiles({ values, origins: new Map() }, 'join', signal), {
         problems: [],
         warnings: [],
+        isDenied: false,
       });
       return parseToken(values.token);
     };

@@ -14,7 +14,6 @@ import {
 } from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
 import { sealTextsWith } from '../../src/adapters/etcd/stores/stored-texts.js';
 import { parseAddress } from '../../src/domain/address.js';
-import { copyProgressOf, copyText, isIdle } from '../../src/domain/cluster/doing.js';
 import { failedLogins, reported } from '../../src/domain/problems/members/reports.js';
 import { foreign, plainValues, uncoded } from '../../src/domain/problems/problem.js';
 import { keptProblem } from '../../src/domain/replication/lost-wal.js';
@@ -122,28 +121,14 @@ describe('the report of a member', () => {
     assert.deepEqual(later, { ...report, unfit: uncoded('why') });
   });
 
-  it('says whether the member is idle, and how far a copy is, also if 0.6.0 has written it', () => {
-    for (const [doing, activity, idle, copy] of [
-      ['this member is the primary', { code: 'idle' }, true, undefined],
-      ['this member is a standby', { code: 'idle' }, true, undefined],
-      ['this member is a standby. The clock is wrong', undefined, false, undefined],
-      [
-        'copying the data of pg02: 42 % of 7 MB',
-        { code: 'copying', percent: 42, megabytes: 7 },
-        false,
-        { percent: 42, size: '7 MB' },
-      ],
-      [
-        'copying the backup: 5 % of the newest backup',
-        { code: 'copying', percent: 5 },
-        false,
-        { percent: 5, size: 'the newest backup' },
-      ],
-    ] as const) {
-      for (const read of [foreignReport({ doing }), stored({ ...report, doing: 'reworded', activity })])
-        assert.deepEqual([isIdle(read), copyProgressOf(read)], [idle, copy], doing);
-      if (activity?.code === 'copying') assert.equal(copyText('pg02', activity), doing);
-    }
+  it('says whether the member is idle, also if 0.6.0 has written it', () => {
+    for (const [doing, isIdle] of [
+      ['this member is the primary', true],
+      ['this member is a standby', true],
+      ['this member is a standby. The clock is wrong', undefined],
+    ] as const)
+      for (const read of [foreignReport({ doing }), stored({ ...report, doing: 'reworded', isIdle })])
+        assert.equal(read.isIdle, isIdle, doing);
   });
 
   it('has the same kept commits as the entry in the member list, which would otherwise be renewed for ever', () => {

@@ -18,7 +18,7 @@ import { FakePrimary } from '../fakes/replication.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { quotedIn } from '../support/quoted.js';
-import { copyProgressOf, IDLE_STANDBY, isIdle } from '../../src/domain/cluster/doing.js';
+import { copyText, IDLE_STANDBY } from '../../src/domain/cluster/doing.js';
 
 useVirtualTime();
 
@@ -225,10 +225,7 @@ describe('the loop that runs PostgreSQL', () => {
     failures.set('rewind from pg01', new PgcmError('refused', 'the WAL is gone'));
     await becomes({ stream: 'differs' });
     assert.deepEqual(did, ['leave the record', 'stop fast', 'rewind from pg01', 'copy pg01']);
-    assert.deepEqual(shown.flatMap((one) => copyProgressOf(one) ?? []).at(0), {
-      percent: 50,
-      size: '100 MB',
-    });
+    assert.ok(reports.includes(copyText('pg01', 50, 100 * 2 ** 20)));
   });
 
   it('a member reports that it is idle exactly when 0.6.0 takes it for idle', async () => {
@@ -237,9 +234,9 @@ describe('the loop that runs PostgreSQL', () => {
     loop.wake();
     await eventually(() => reports.includes('no answer'));
     view = standby;
-    await eventually(() => isIdle(shown.at(-1)));
+    await eventually(() => shown.at(-1)?.isIdle === true);
     assert.deepEqual(
-      shown.map(isIdle),
+      shown.map(({ isIdle = false }) => isIdle),
       reports.map((doing) => doing === IDLE_STANDBY),
     );
   });

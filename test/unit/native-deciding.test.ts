@@ -26,7 +26,6 @@ import { useVirtualTime } from '../support/virtual-time.js';
 import { FailedCopy } from '../../src/domain/replication/failed-copy.js';
 import { uncoded } from '../../src/domain/problems/problem.js';
 import { quotedIn } from '../support/quoted.js';
-import { isIdle } from '../../src/domain/cluster/doing.js';
 
 useVirtualTime({ limit: 120_000 });
 
@@ -775,7 +774,7 @@ describe('what the control loop reports', () => {
       ['out of memory', undefined],
     );
     assert.match(reports[1]?.doing ?? '', /standby.*out of memory/);
-    assert.equal(isIdle(reports[1]?.local), false);
+    assert.notEqual(reports[1]?.local.isIdle, true);
   });
 
   it('a replay and a long start show their progress, even if the timeline changes meanwhile', async () => {

@@ -537,7 +537,7 @@ describe('the section "Wrong" of the status', () => {
     [
       'a proxy that is still paused for a switchover that has ended',
       () => proxies.put(proxyOf('app01', { pause: { kind: 'paused', request: 'run-0' } })),
-      'leftover-pause',
+      'leftover-pause app01',
     ],
     [
       'a proxy that uses an old revision of the published address',

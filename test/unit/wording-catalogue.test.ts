@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
+import { readdirSync } from 'node:fs';
 import { afterEach, describe, it } from 'node:test';
 import { object, text } from '../../src/adapters/etcd/stores/json-record.js';
 import { problemCodes, textOrEmpty, withProblems } from '../../src/adapters/etcd/stores/problem-fields.js';
@@ -64,4 +65,22 @@ describe('a problem', () => {
     const { refusal } = read('{"refusal": "no route"}');
     assert.deepEqual([refusal?.code, refusal?.text], [UNCODED, 'no route']);
   });
+});
+
+it('no two entries of the catalogue have the same code', async () => {
+  const source = new URL('../../src/', import.meta.url);
+  const files = readdirSync(source, { recursive: true, encoding: 'utf8' }).filter((file) =>
+    /^(domain\/problems\/.+\/.+|managers\/.+\/wording)\.js$/.test(file),
+  );
+  const modules = await Promise.all(
+    files.map((file) => import(new URL(file, source).href) as Promise<object>),
+  );
+  const codes = modules
+    .flatMap(Object.values)
+    .flatMap((one: { codes?: readonly string[] }) => one.codes ?? []);
+  assert.ok(codes.length > 300);
+  assert.deepEqual(
+    codes.filter((code, at) => codes.indexOf(code) !== at),
+    [],
+  );
 });

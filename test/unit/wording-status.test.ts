@@ -5,14 +5,18 @@ import type { JournalEntry } from '../../src/domain/operations/operation.js';
 import { type ClusterStatus, type StatusSources as Sources } from '../../src/checks/status.js';
 import { proxyOf } from '../fakes/proxies.js';
 import type { HostReport } from '../../src/domain/operations/upkeep.js';
-import { journalEntry } from '../../src/adapters/etcd/stores/operations/operation-records.js';
 import { addressOf, look, never, nodes, proxies, statusText, resetCluster } from '../fakes/status-cluster.js';
 
 describe('the words and the advice of pgcm status', () => {
   beforeEach(resetCluster);
 
   it('says how to start a PgBouncer that is stopped', async () => {
-    proxies.put(proxyOf('app01', { error: 'connect ENOENT; check that this PgBouncer runs, and more' }));
+    proxies.put(
+      proxyOf('app01', {
+        error: 'connect ENOENT; check that this PgBouncer runs, and more',
+        errorCode: 'bouncer-gone',
+      }),
+    );
     assert.match(statusText(await look()), /Next: .*app01.*systemctl start pgbouncer/);
   });
 
@@ -120,8 +124,14 @@ describe('hosts that were only paused', () => {
   function paused(member: string, minutesAgo: number, span: number): readonly JournalEntry[] {
     const entry = (kind: string, after: number, text: string): JournalEntry => {
       const at = new Date(now.getTime() - minutesAgo * 60_000 + after).toISOString();
-      // As release 0.3.0 has stored it.
-      return journalEntry.parse(Buffer.from(JSON.stringify({ id: kind + at, at, kind, text, by: '' })), '');
+      return {
+        id: kind + at,
+        at,
+        kind,
+        text,
+        by: '',
+        primaries: { from: member, to: 'pg03' },
+      } as JournalEntry;
     };
     return [
       entry('needless-failover', span, `PostgreSQL on ${member} kept running while pg03 replaced it.`),

@@ -76,6 +76,9 @@ const ofTests = /^test\/(?!drivers\/|surface\/)|\.md$/;
 /** Real timers and sockets can outlast their file, and would disturb the virtual time of the next. */
 const needsOwnProcess = /^export const needs(OwnProcess|RealTime|MachineAlone) =/m;
 
+/** The only tests that may assert the catalogue's sentences. */
+const ofWording = /^wording-|documents?$|^manual$/;
+
 const bootsHosts = /\b(Hosts\.create|bootReadmeHosts)\(/;
 
 export function select(
@@ -91,7 +94,8 @@ export function select(
       sourcesOf(stage.kind, checkout)
         .filter((source) => wanted.level === undefined || wanted.level === levelOf(stage, source))
         .map((source) => ({ stage, source, name: nameOf(source) }))
-        .filter(({ name }) => stage.files?.test(name) ?? true),
+        .filter(({ name }) => stage.files?.test(name) ?? true)
+        .filter(({ name }) => process.env['PGCM_UNWORDED'] !== '1' || !ofWording.test(name)),
     );
   const byName = candidates.filter(({ name }) => pattern?.test(name) ?? true);
   // A file whose text lacks the pattern has no such test, and would start its servers for nothing.

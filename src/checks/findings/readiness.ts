@@ -3,7 +3,7 @@ import { switchoverTarget } from '../../domain/cluster/cluster.js';
 import type { PostgresInspection } from '../../domain/checks/inspection.js';
 import { checkupOf, isNative, primaryNode, reportOf, topologyOf, valueOf, type Facts } from '../observe.js';
 import { asNotice, type Finding } from '../../domain/checks/finding.js';
-import { adviceForReadOnly, memberFinding } from '../../domain/problems/members/findings.js';
+import { memberFinding } from '../../domain/problems/members/findings.js';
 import { foreign, uncoded } from '../../domain/problems/problem.js';
 
 /** Checks that the primary accepts commits. */
@@ -53,8 +53,6 @@ export function stoppedCopyFindings(facts: Facts): readonly Finding[] {
 
 const isReadOnlyInSpec = ({ coordination }: Facts): boolean =>
   valueOf(coordination)?.spec?.settings['default_transaction_read_only'] !== undefined;
-
-export const howToAllowWrites = (facts: Facts): string => adviceForReadOnly(isReadOnlyInSpec(facts));
 
 function silentStandby(primary: string, { senders }: PostgresInspection): readonly Finding[] {
   const quorum = senders.filter(({ syncState }) => syncState === 'quorum');

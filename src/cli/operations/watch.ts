@@ -7,7 +7,6 @@ import { monotonic } from '../../util/time/clock.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { CommandOutput } from '../context.js';
 import { localTime } from '../../util/text/times.js';
-import { isIdle } from '../../domain/cluster/doing.js';
 import { progressLine } from '../../util/tasks/progress.js';
 import { planWithLineBreaks } from '../../adapters/etcd/stores/operations/operation-format.js';
 
@@ -99,11 +98,11 @@ function waitLine(operation: Operation, { reports, runner }: Coordination): stri
   const { phase, waitsFor } = operation;
   if (runner === undefined) return 'waiting until pgcm supervise on a member takes the operation';
   if (phase === '') return `waiting until ${waitsFor || 'another operation has ended'}`;
-  const { doing = '', activity } = watchedIn(operation, reports) ?? {};
+  const { doing = '', isIdle } = watchedIn(operation, reports) ?? {};
   const working = reports.flatMap(({ name, progress }) =>
     progress === undefined ? [] : `${name}: ${progress}`,
   );
-  const details = [doing === '' || isIdle({ activity }) ? [] : doing, working].flat().join('; ');
+  const details = [doing === '' || isIdle === true ? [] : doing, working].flat().join('; ');
   return waitsFor && `waiting until ${waitsFor}${details && ` (${details})`}`;
 }
 

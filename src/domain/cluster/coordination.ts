@@ -15,7 +15,6 @@ import type { MoveIn } from '../move/move-in.js';
 import type { NotifyReading } from '../checks/notifications.js';
 import type { ImportState } from '../operations/import.js';
 import type { Problem } from '../problems/problem.js';
-import type { MemberActivity } from './doing.js';
 
 /**
  * A member of a cluster in which pgcm runs PostgreSQL. etcd has a list of these members. A member stays on this list
@@ -89,9 +88,10 @@ export interface MemberReport {
    * first answer, and on members that are not the primary.
    */
   readonly answers: number;
-  /** What this member is doing, or what it waits for. It is only shown: code uses `activity`. */
+  /** What this member is doing, or what it waits for. It is only shown. */
   readonly doing: string;
-  readonly activity?: MemberActivity | undefined;
+  /** Set on a primary or a standby that has nothing to do, and nothing to say. */
+  readonly isIdle?: boolean | undefined;
   /** How far a long start, replay, promotion, shutdown or repair is. It changes only when that work has advanced. */
   readonly progress?: string | undefined;
   /** Set while this member copies, rewinds or replays data in order to stream again. */

@@ -183,7 +183,7 @@ export class ControlLoop implements Service {
     const failedStart =
       error === undefined ? undefined : reported('postgres-start-failed', [], { error: foreign(error) });
     const { stopped: stoppedCopy, badPage } = this.#data;
-    const idle = isIdle && ({ activity: { code: 'idle' } } as const);
+    const idle = isIdle && { isIdle };
     this.#publish({ ...local, stoppedCopy, badPage, ...idle }, doing, failedStart ?? this.#deaths.current);
     const noData = ['empty', 'unfinished'].includes(local.state) ? stoppedCopy?.text : undefined;
     // A director may give this member up after one failure, so it hears only of the member's own.

@@ -132,9 +132,7 @@ export class DataRepair {
       this.#attempts.noteProgress(step, percent);
       orders?.answerWithoutData();
       this.#onProgress(step, amount);
-      const activity = { code: 'copying', percent } as const;
-      if (step === COPYING_BACKUP) onReport({ ...local, activity }, copyText(primary, activity));
-      else onReport(local, step);
+      onReport(local, step === COPYING_BACKUP ? `${step}: ${percent} % of the newest backup` : step);
     };
     try {
       const tool = await backups();
@@ -295,8 +293,7 @@ export class DataRepair {
     const onProgress = ({ copied, total, files }: CopyProgress): void => {
       const percent = Math.min(99, Math.floor((100 * copied) / Math.max(total, 1)));
       orders?.answerWithoutData();
-      const activity = { code: 'copying', percent, megabytes: Math.ceil(total / 2 ** 20) } as const;
-      onReport({ ...local, activity }, copyText(primary, activity));
+      onReport(local, copyText(primary, percent, total));
       if (copied < total) this.#onProgress('copying the data', { done: copied, total, files });
       else this.#onProgress('syncing the files');
     };

@@ -53,7 +53,7 @@ export class Reporter {
       streams: local.streams && !this.#lacksRestoredData(local),
       position: this.#position,
       doing,
-      ...(local.activity && { activity: local.activity }),
+      ...(local.isIdle === true && { isIdle: true }),
       state: isKnown ? state : UNKNOWN,
       primaryOf: timeline,
       record: shared.trusted?.timeline ?? shared.seen?.timeline ?? 0,

@@ -3,7 +3,6 @@ import type { TimelineSwitch } from '../../domain/replication/wal-position.js';
 import type { View } from '../decide/decide.js';
 import type { Exposure } from '../../domain/server.js';
 import type { RepairStep } from '../../domain/cluster/coordination.js';
-import type { MemberActivity } from '../../domain/cluster/doing.js';
 import type { Problem } from '../../domain/problems/problem.js';
 
 /** A member reports this state until it has been able to look at its PostgreSQL. */
@@ -38,7 +37,7 @@ export interface LocalView {
   readonly walOfferFrom?: bigint | undefined;
   readonly keptCommits?: Problem | undefined;
   readonly stoppedCopy?: Problem | undefined;
-  readonly activity?: MemberActivity | undefined;
+  readonly isIdle?: boolean | undefined;
   readonly badPage?: string | undefined;
   /** Whether this standby has restarted, and is not yet found promotable. Unlike `View.mayLackWal`, it needs no record. */
   readonly isInDoubt?: boolean;

@@ -7,7 +7,7 @@ import { RELOAD, RESTART_PENDING, some, type Names } from './phrases.js';
 /** The members, by their value. `undefined` stands for the default. */
 export type MembersByValue = readonly (readonly [value: string | undefined, members: Names])[];
 
-/** Such as `8MB on pg01; 4MB on pg02, pg03`. */
+/** Such as `8MB for pg01; 4MB for pg02, pg03`. */
 const spread = (groups: MembersByValue): string =>
   groups.map(([value = 'the default', members]) => `${value || "''"} on ${members.join(', ')}`).join('; ');
 

@@ -15,7 +15,7 @@ import { settingNames } from '../operations/operation-records.js';
 import { StoredRecord } from '../stored-record.js';
 import { MOST_LINES, upgradeFindings } from '../operations/upgrade-records.js';
 import { exposures } from '../../../../domain/server.js';
-import { IDLE_PRIMARY, IDLE_STANDBY, type MemberActivity } from '../../../../domain/cluster/doing.js';
+import { IDLE_PRIMARY, IDLE_STANDBY } from '../../../../domain/cluster/doing.js';
 import { DEFAULT_HANDOVER_TIMEOUT } from '../../../../domain/cluster/mandate.js';
 import { failedLogins } from '../../../../domain/problems/members/reports.js';
 import { UNCODED, type Problem } from '../../../../domain/problems/problem.js';
@@ -89,13 +89,7 @@ const reportFields = sparse({
     'The sequence number of the last liveness check that the member has answered. Only the primary answers these checks.',
   ),
   doing: text(1_000, 'What the member is doing or waiting for.'),
-  activity: sparse({
-    code: openChoice(['idle', 'copying'], 'Whether the member has nothing to do, or copies data.'),
-    percent: count('How much of the copy is done.').optional(),
-    megabytes: count('The size of the copy. Omitted if it comes from a backup.').optional(),
-  })
-    .optional()
-    .meta({ description: 'The code of `doing`. Omitted for any other work.' }),
+  is_idle: flag('True if the member has nothing to do. Otherwise omitted.').optional(),
   codes,
   progress: text(
     200,
@@ -265,23 +259,16 @@ export const memberReport = new StoredRecord<MemberReport>(
  * cures it. So `pgcm restart` stops nothing without --force.
  */
 function withDerivedCodes(report: MemberReport): MemberReport {
-  const { doing, unserved, activity = activityIn(doing) } = report;
+  const { doing, unserved } = report;
   const text = unserved?.code === UNCODED ? unserved.text : '';
   const cause = /^PostgreSQL cannot begin a session/.test(text)
     ? 'faulty'
     : /^PostgreSQL lacks the processes, memory or files/.test(text) && 'exhausted';
   return {
     ...report,
-    ...(activity && { activity }),
+    ...([IDLE_PRIMARY, IDLE_STANDBY].includes(doing) && { isIdle: true }),
     ...(cause && { unserved: { ...failedLogins({ cause }), text } }),
   };
-}
-
-function activityIn(doing: string): MemberActivity | undefined {
-  if (doing === IDLE_PRIMARY || doing === IDLE_STANDBY) return { code: 'idle' };
-  const [, percent, size] = /^copying .*: (\d+) % of (?:(\d+) MB$)?/.exec(doing) ?? [];
-  if (percent === undefined) return undefined;
-  return { code: 'copying', percent: Number(percent), ...(size && { megabytes: Number(size) }) };
 }
 
 /**
@@ -323,7 +310,7 @@ export function serialiseReport(report: MemberReport): string {
     if (Buffer.byteLength(value) <= REPORT_BYTES.written) return value;
     if (max < 100)
       return JSON.stringify(JSON.parse(value), (key, field: unknown) =>
-        key === 'codes' || key === 'activity' ? undefined : field,
+        key === 'codes' ? undefined : field,
       );
   }
 }

@@ -55,13 +55,13 @@
         install_recommends: false
       when: not pgcm_joined.stat.exists
 
-    - name: Install the programs of a database host
+    - name: Install the binaries of a database host
       ansible.builtin.apt:
         name: ["postgresql{{ '-' ~ major if major else '' }}", etcd-client, pgbackrest, bubblewrap]
         install_recommends: true
       when: not pgcm_joined.stat.exists and 'pgcm_database' in group_names
 
-    - name: Install the programs of a witness
+    - name: Install the binaries of a witness
       ansible.builtin.apt:
         name: [etcd-client]
       when: not pgcm_joined.stat.exists and 'pgcm_witness' in group_names
@@ -121,7 +121,7 @@
 
         - name: Say why there is no token
           ansible.builtin.fail:
-            msg: 'pgcm token has failed on {{ pgcm_via }}: {{ pgcm_token.stderr or pgcm_token.msg }}'
+            msg: 'pgcm token failed on {{ pgcm_via }}: {{ pgcm_token.stderr or pgcm_token.msg }}'
           when: pgcm_token.rc != 0
 
         - name: Put the token into a file, since every user can read a command line

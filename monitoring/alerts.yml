@@ -143,7 +143,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.job }}: a backup or its verification has failed or is overdue, or the archive has a gap. Run pgcm backup list.'
+          summary: '{{ $labels.job }}: a backup or its verification failed or is overdue, or the archive has a gap. Run pgcm backup list.'
           runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#backups-fail
 
       # Only pgcm status knows max_wal_size, and which idle slots pgcm advances by itself.

@@ -153,7 +153,7 @@ function checkFileSystems() {
   for (const folder of partsOfRoot) {
     if (existsSync(folder) && mountPoints.has(folder)) {
       problems.push(
-        `${folder} is a separate file system, but a playground needs this folder on the root file system.`,
+        `${folder} is a separate file system, but a playground needs this directory on the root file system.`,
       );
     }
   }

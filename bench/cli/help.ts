@@ -84,7 +84,7 @@ Options of \`switchover\`
   --equal-priority    take the raised priority from pgcm's daemons and etcd. On one machine, it starves the other hosts.
                       Only in a native cluster, and not with --busy, --recycled, --cold, --warm, --delay, --pgbench or --proxies.
   --busy              run pgbench at full speed, with eager autovacuum. Only in a native cluster. The report contains:
-          repairs             how often a member needed pg_rewind or a copy
+          repairs             how often a member needed pg_rewind or a base backup
           unprotected_ms      time after the promotion in which no standby may be promoted
           throughput_percent  pgbench's throughput in each second after the pause, compared with tps_before
   --recycled N        each run is done twice: as usual, and with N recycled WAL files on the target

@@ -499,7 +499,7 @@ function internalSection(entries: readonly RecordEntry[]): string {
     about,
   ]);
   const about =
-    "With these keys, pgcm's hosts coordinate their work. The file below each name is in the folder `src/adapters/etcd/stores/` of pgcm's source, and explains every field.";
+    "With these keys, pgcm's hosts coordinate their work. The file below each name is in the directory `src/adapters/etcd/stores/` of pgcm's source, and explains every field.";
   return `## Internal records\n\n${about}\n\n${table([['record', 'key', 'description'], ...rows])}`;
 }
 

@@ -25,7 +25,7 @@ const actionTexts: Readonly<Partial<Record<Topic, Readonly<Record<string, Action
       argument: '[LOCATION]',
       summary: 'turn backups on, or change their schedule',
       about:
-        'LOCATION is a shared folder, s3://BUCKET/PATH, gs://BUCKET/PATH or azure://ACCOUNT/CONTAINER/PATH. pgcm tests ' +
+        'LOCATION is a shared directory, s3://BUCKET/PATH, gs://BUCKET/PATH or azure://ACCOUNT/CONTAINER/PATH. pgcm tests ' +
         'the repository from every member, and then starts the schedule. Without LOCATION, the repository stays the same.',
       example: 's3://backups/shop --s3-region eu-west-1 --encrypt',
       options: ['encrypt', 'storage-endpoint', 's3-region', 'backup-time', 'keep-backups', ...CHANGE],
@@ -46,8 +46,8 @@ const actionTexts: Readonly<Partial<Record<Topic, Readonly<Record<string, Action
       ],
     },
     now: { summary: 'make a backup, and wait for it', options: ['full', 'dry-run', 'json'] },
-    list: { summary: 'show the backups, what can be restored, and what has failed', options: ['json'] },
-    verify: { summary: 'restore into a scratch folder, and check the data', options: ['dry-run', 'json'] },
+    list: { summary: 'show the backups, what can be restored, and what failed', options: ['json'] },
+    verify: { summary: 'restore into a scratch directory, and check the data', options: ['dry-run', 'json'] },
     wait: { summary: 'wait for the backup and the verification that are due', options: ['dry-run', 'json'] },
     kit: {
       summary: 'print all that you need if every host is lost',
@@ -172,7 +172,7 @@ const actionTexts: Readonly<Partial<Record<Topic, Readonly<Record<string, Action
     'replace-ca': {
       summary: 'replace the certificate authority while clients work',
       about:
-        'It waits for a host that is off, and goes on if you end the command. Run it as root on a database host.',
+        'It waits for a host that is off, and goes on if you interrupt the command. Run it as root on a database host.',
       options: ['ca-cert', 'ca-key', 'force', 'dry-run'],
     },
   },

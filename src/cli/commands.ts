@@ -16,7 +16,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
         'boot. The command chooses all settings itself. At the end, it prints the `pgcm join` command for the next host. Needs root.',
       'If the command is interrupted, run it again: it resumes where it stopped. On a host that is fully set up, it changes nothing.',
       'With --existing, it first lists every change. Add --dry-run to see only that list.',
-      'With --from-backup KIT, it replaces a lost cluster. Add --clone for a copy for staging, or --follow for a warm standby.',
+      'With --from-backup KIT, it replaces a lost cluster. Add --clone for a staging clone, or --follow for a warm standby.',
       'On a host of a clone, --clone --discard-data replaces its data with newer data from the backups.',
     ],
     statuses: usual,
@@ -26,7 +26,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     about: [
       'HOST is a database host that is already in the cluster. Run `pgcm token` on HOST to get the full `pgcm join` ' +
         'command. The new host becomes a standby. It takes its data from the newest backup. If there is none, or if that ' +
-        'fails, it copies the primary. Clients do not notice this. Needs root.',
+        'fails, it takes a base backup of the primary. Clients do not notice this. Needs root.',
       'With --app, this host gets only PgBouncer, which always connects to the primary.',
     ],
     statuses: usual,
@@ -43,7 +43,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'turn a running Patroni cluster into a native one',
     about: [
       'Run this command as root on each standby, then on the primary, and then on each standby again, with the HOST and ' +
-        'the token that the primary prints. No member is copied, and the primary is not restarted. Each run says what comes next.',
+        'the token that the primary prints. No member needs a base backup, and the primary is not restarted. Each run says what comes next.',
       "The first run on a host needs the etcd options of pgcm's proxies. With --dry-run, it lists every change, and all " +
         'that has no equivalent. If the command is interrupted, run it again, or run `pgcm move-back`. See docs/move-in.md.',
     ],
@@ -85,7 +85,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
     statuses: [
       usual[0],
-      ['1', 'the change was refused or has failed. Without a change: something is wrong with the address'],
+      ['1', 'the change was refused or failed. Without a change: something is wrong with the address'],
       usual[2],
       interrupted,
     ],
@@ -209,7 +209,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
         'continue on the new primary. Finally the old primary becomes a standby. Clients only notice one slow query.',
       'If a step fails before the primary has moved, pgcm first lets the clients continue on the old primary, and then ' +
         'undoes everything else. You can run the command on any machine that reaches etcd and the nodes, and ' +
-        'has the rights to do so. In a cluster that `pgcm init` has created, run it as root on a database host.',
+        'has the permissions to do so. In a cluster that `pgcm init` has created, run it as root on a database host.',
       'Before the move begins, Ctrl-C (or SIGTERM, or closing the terminal) cancels the command and undoes everything. Once ' +
         'the move has begun, the command completes it before exiting, because a move must not stop half-way. A ' +
         'second Ctrl-C kills the command immediately. Paused clients then wait until the pause expires (option pause-expiry), or until you run ' +
@@ -264,7 +264,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
         'PostgreSQL. If the data directory (postgres-data-dir) is empty, the command runs initdb there. If a ' +
         'primary already runs in that directory, the command takes over this primary without a restart. After the command, start ' +
         '`pgcm supervise` on this host. From then on, supervise runs PostgreSQL.',
-      'Skip this command on the other hosts. When `pgcm supervise` starts there and finds no data, it copies the data of the primary.',
+      'Skip this command on the other hosts. When `pgcm supervise` starts there and finds no data, it takes a base backup of the primary.',
     ],
     statuses: [
       ['0', 'success'],

@@ -27,7 +27,7 @@ export const outputFields: { readonly [K in keyof OutputSettings]: Field<OutputS
   template: field(path('refused'), 'The template file. docs/outputs.md lists the variables that it can use.'),
   file: field(
     path('refused'),
-    'The file that pgcm creates from the template. pgcm needs write access to the folder that contains this file.',
+    'The file that pgcm creates from the template. pgcm needs write access to the directory that contains this file.',
   ),
   owner: field(
     matching(

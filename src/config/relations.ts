@@ -73,8 +73,8 @@ export const relations: readonly Relation[] = [
       if (sockets === undefined) {
         const dirs = config['pgbouncer-socket-dir'].length;
         return (
-          `pgbouncer-socket-dir has ${dirs} folders and pgbouncer-port has ${config['pgbouncer-port'].length} ports: ` +
-          'use one folder for all ports, or one folder for each port'
+          `pgbouncer-socket-dir has ${dirs} directories and pgbouncer-port has ${config['pgbouncer-port'].length} ports: ` +
+          'use one directory for all ports, or one directory for each port'
         );
       }
       const names = sockets.map(({ dir, port }) => `${dir}:${port}`);

@@ -129,7 +129,7 @@ function whyNotLost(
       `the data directory of this node has the system identifier ${own.system}, but the last entitlement record ` +
       `that this node saw had ${seen.system}. ` +
       'If you have copied the data of another cluster to this node on purpose, make this node forget that record: ' +
-      'delete the file `highest` in the folder set by the option agent-state-dir. Then run pgcm adopt again'
+      'delete the file `highest` in the directory set by the option agent-state-dir. Then run pgcm adopt again'
     );
   }
   if (reading.kind !== 'record' || reading.record.system !== own.system) return undefined;

@@ -154,7 +154,7 @@ export class System {
       const problem = `cannot chown ${path} on ${hostname()} to ${owner}, because it is a symbolic link`;
       throw new PgcmError(
         'refused',
-        `${problem}. Replace the link with a folder, and run this command again`,
+        `${problem}. Replace the link with a directory, and run this command again`,
       );
     }
     await makeOpenFolders(dirname(path));

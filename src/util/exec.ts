@@ -137,7 +137,7 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
       settle(() => {
         if (ended) reject(ended);
         else if (status === null)
-          reject(new PgcmError('unavailable', `${what}: ended by signal ${killedBy}`));
+          reject(new PgcmError('unavailable', `${what}: terminated by signal ${killedBy}`));
         else resolve({ ...output, status });
       }),
     );
@@ -160,7 +160,7 @@ function enforce(
     end(
       new PgcmError(
         'timed-out',
-        `${what}: killed by pgcm, because it did not end within ${describeLimit(limit)}`,
+        `${what}: killed by pgcm, because it did not exit within ${describeLimit(limit)}`,
       ),
     );
   return startTimer(spanOf(limit), late);

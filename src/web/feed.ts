@@ -102,7 +102,7 @@ export class Feed implements Service {
     resetPriority(child.pid);
     child.on('error', (error) => onEnd(`the collector does not start: ${describeError(error)}`));
     child.on('exit', (status, killedBy) =>
-      onEnd(`the collector has ended with ${killedBy ?? `status ${status}`}`),
+      onEnd(`the collector exited with ${killedBy ?? `status ${status}`}`),
     );
     child.on('message', (text) => (this.#newest = { text: text as string, at: monotonic() }));
     // The input contains passwords, so it must not be on the command line.

@@ -63,7 +63,7 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
       said,
       new RegExp(`pg01, pg02, pg03: the upgrade moves ${ETC}/postgresql.conf into the data`),
     );
-    assert.match(said, /the rehearsal for PostgreSQL \d+ has passed/);
+    assert.match(said, /the trial run for PostgreSQL \d+ has passed/);
     assert.deepEqual(await files(), before);
   });
 

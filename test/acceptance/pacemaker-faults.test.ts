@@ -96,7 +96,7 @@ describe('failures in a cluster with Pacemaker', () => {
 
   for (const [what, program, script, expected] of [
     ['crm_mon is missing', 'crm_mon', '', /crm_mon.*(cannot be started|exit status)/],
-    ['crm_mon is slow', 'crm_mon', 'sleep 30', /crm_mon.*did not end within/],
+    ['crm_mon is slow', 'crm_mon', 'sleep 30', /crm_mon.*did not exit within/],
     ['crm_mon prints invalid XML', 'crm_mon', 'echo "<pacemaker"', /incomplete or invalid XML/],
     ['corosync-cfgtool fails', 'corosync-cfgtool', 'echo broken >&2; exit 1', /corosync-cfgtool.*broken/],
   ] as const) {

@@ -119,7 +119,7 @@ describe('from plain PostgreSQL to three hosts, and back', () => {
     await run('pg01', 'systemctl reload postgresql');
     await eventually(async () => (await psql('pg01', 'show lock_timeout')) === '9s');
     const said = await apt('pg01', `install --reinstall postgresql-${version} postgresql-common`);
-    assert.match(said, /still runs the old program/);
+    assert.match(said, /still runs the old binary/);
     assert.match(await run('pg01', 'pg_lsclusters'), / online /);
     assert.equal(await postmaster(), before);
     assert.equal(await order('pg01'), '2');

@@ -128,7 +128,7 @@ describe('the virtual address', () => {
     await undisturbed(async () => {
       const join = `pgcm join ${vip} --token ${tokens.database}`;
       const [second, third] = await Promise.all([said('pg02', join), said('pg03', join)]);
-      assert.match(second, /^0: .*pg02 can take over the virtual address/);
+      assert.match(second, /^0: .*pg02 can hold the virtual address/);
       assert.match(third, /^0: .*Warning: pg03 cannot take .*apt install keepalived/);
       assert.match(await said('app1', 'pgcm status'), /pg03 cannot take 10\.0\.0\.100/);
       await installKeepalived('pg03');

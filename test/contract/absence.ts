@@ -36,5 +36,5 @@ export async function follows(member: NativeMember, primary: NativeMember, limit
 }
 
 export function copiesOf({ log }: NativeMember): number {
-  return log.filter(({ msg = '' }) => /^the copy of the data .* is complete/.test(msg)).length;
+  return log.filter(({ msg = '' }) => /^the base backup .* is complete/.test(msg)).length;
 }

@@ -64,7 +64,7 @@ describe("the check of a follower's host", () => {
       'session_preload_libraries',
       'lc_time',
     ])
-      assert.match(await verdict({ [name]: 'absent' }), new RegExp(`cannot take over.*${name}.*absent`));
+      assert.match(await verdict({ [name]: 'absent' }), new RegExp(`cannot become a cluster.*${name}.*absent`));
     assert.match(await verdict({}, { main: `include '/absent.conf'` }), /absent\.conf/);
     assert.match(await verdict({}, { altered: `ssl_ca_file = 'absent'` }), /absent/);
   });
@@ -84,7 +84,7 @@ describe("the check of a follower's host", () => {
     await once(other, 'listening');
     const { port } = other.address() as AddressInfo;
     const whileTaken = await verdict({}, { port }).finally(() => once(other.close(), 'close'));
-    assert.match(whileTaken, new RegExp(`far1 cannot take over.*port ${port}\\..*--postgres-port`));
+    assert.match(whileTaken, new RegExp(`far1 cannot become a cluster.*port ${port}\\..*--postgres-port`));
     assert.equal(await verdict({}, { port }), 'ready');
   });
 

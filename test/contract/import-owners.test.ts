@@ -49,7 +49,7 @@ describe('the functions of ordinary roles in an import', () => {
     const said = (await pair.run('check').finally(() => pair.ask('source', undo))).replaceAll('public.', '');
     assert.doesNotMatch(said, /a superuser runs this/);
     const [, where, names] =
-      /superuser's rights (.*?) through these functions: (.*?)\. .*--accept-functions/.exec(said) ?? [];
+      /superuser's privileges (.*?) through these functions: (.*?)\. .*--accept-functions/.exec(said) ?? [];
     assert.match(said, where === undefined ? /^done/ : /^refused/);
     return where && `${where}: ${names ?? ''}`;
   }

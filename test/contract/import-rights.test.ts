@@ -83,7 +83,7 @@ describe('what the roles can do after an import', () => {
     const earlier = await pair.ask('cluster', ROLES);
     pair.psql(CHANGES, 'postgres');
     const said = await pair.run('switch', 'one-way', 'dry-run');
-    assert.match(said, /^done.*would take over the rights/s);
+    assert.match(said, /^done.*would adopt the privileges/s);
     assert.doesNotMatch(said, /4711/);
     assert.deepEqual(await pair.ask('cluster', ROLES), earlier);
   });

@@ -118,7 +118,7 @@ describe('the dashboard and the alerts, with a Prometheus that scrapes a real cl
       (await panel('Primary')).map(({ metric }) => metric['instance']),
     );
     await becomes(['1', '1', '2'], () => values('Roles'));
-    await becomes(['1'], () => values('Standbys that can take over'));
+    await becomes(['1'], () => values('Standbys that can be promoted'));
     await becomes(ALWAYS, alerts);
     const { groups } = await ask<{ groups: readonly { rules: readonly { health: string }[] }[] }>('rules');
     assert.deepEqual([...new Set(groups.flatMap(({ rules }) => rules.map(({ health }) => health)))], ['ok']);

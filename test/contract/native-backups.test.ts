@@ -167,7 +167,7 @@ describe('backups of a native cluster', () => {
     // Otherwise the primary would fill the gap.
     chmodSync(dirname(segment), 0o500);
     assert.match(await site.pgcm(5, 'backup', 'verify'), /the archive has a gap/);
-    assert.match(await site.pgcm(0, 'backup', 'list'), /Problem: the last test of a restore has failed/);
+    assert.match(await site.pgcm(0, 'backup', 'list'), /Problem: the last test of a restore failed/);
     chmodSync(dirname(segment), 0o700);
     renameSync(`${site.folder}/segment`, segment);
     assert.ok(site.cluster.members.every(({ data }) => !existsSync(`${data}.pgcm-verify`)));

@@ -76,7 +76,7 @@ describe('a follower on the day it is needed', () => {
       `log_directory=${folder.path}/logs/pg`,
       '--force',
     );
-    await says(/^1: .*libdir\/absent is not installed.*cannot take over.*logs\/pg" is missing/s);
+    await says(/^1: .*libdir\/absent is not installed.*cannot become a cluster.*logs\/pg" is missing/s);
     assert.match(await pgcm(follower, 3, ...takeOver), /logs\/pg" is missing/);
     assert.equal(await read('SELECT pg_is_in_recovery()'), true);
     mkdirSync(join(folder.path, 'logs'));

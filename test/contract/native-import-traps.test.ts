@@ -114,7 +114,7 @@ describe('pgcm import, with what logical replication cannot carry', () => {
   it('refuses before the pause if it could not end a session', async () => {
     const superuser = await site.session('source', 'app', 'SELECT');
     const said = await site.pgcm(3, ...SWITCH).finally(() => superuser.end());
-    assert.match(said, /may not end the sessions of postgres/);
+    assert.match(said, /may not terminate the sessions of postgres/);
   });
 
   it('does not let a password work again that the source has changed', async () => {

@@ -196,7 +196,7 @@ describe('operations on a native cluster', () => {
     assert.match(await pgcm(3, 'restart'), /would not work after a restart: .*"absent" is missing/);
     await third.ask('ALTER SYSTEM RESET shared_preload_libraries');
     await third.ask(`ALTER SYSTEM SET recovery_end_command = '/opt/none'`);
-    assert.match(await pgcm(5, 'restart'), /runs again, but could not take over: .*recovery_end_command/);
+    assert.match(await pgcm(5, 'restart'), /runs again, but could not be promoted: .*recovery_end_command/);
     assert.deepEqual([primary.postmaster, sync.postmaster], before);
     await third.ask('ALTER SYSTEM RESET recovery_end_command');
     await pgcm(0, 'restart', third.name);

@@ -149,7 +149,7 @@ describe('a rebuild in a cluster without backups', () => {
     assert.ok(bavail / blocks <= 0.3);
     await outrunSlots(primary);
     await restart();
-    await statusSays(/Make room there.*pgcm rebuild pg02 --discard-data/);
+    await statusSays(/Free disk space there.*pgcm rebuild pg02 --discard-data/);
     member.configure('discard-data = true');
     const refused = await member.pgcm('rebuild', 'pg02', '--force');
     assert.match(refused.stdout, /give up the old data first/);

@@ -40,7 +40,7 @@ describe('a native cluster', () => {
     await client.writes();
     for (const member of [cluster.add(), cluster.add()]) {
       member.start();
-      await member.logs(/the copy of the data of pg01 is complete/);
+      await member.logs(/the base backup of pg01 is complete/);
     }
     await cluster.isComplete();
     await client.writes();

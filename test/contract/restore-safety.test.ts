@@ -326,7 +326,7 @@ describe('a restore beside a live server', () => {
       100,
     );
     await prepare(END);
-    await assert.rejects(prepare(target, { id: 'b' }), /has data in \/gone, and pg01 has no such folder/);
+    await assert.rejects(prepare(target, { id: 'b' }), /has data in \/gone, and pg01 has no such directory/);
   });
 
   it('is refused in the folders of the live server, and without a sandbox', async () => {

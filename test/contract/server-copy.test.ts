@@ -207,7 +207,7 @@ describe('copying the data of the primary', () => {
       copy(withBackupProgram(reportsSize), primary.upstream, () => undefined, never, mayReplace),
       (e) =>
         hasCode(e, 'refused') &&
-        /on pg02 has only [\d.]+ GB free, but the copy of pg01 needs 1024 TB/.test(e.message),
+        /on pg02 has only [\d.]+ GB free, but the base backup of pg01 needs 1024 TB/.test(e.message),
     );
     assert.ok(existsSync(join(member.options.dataDirectory, 'PG_VERSION')));
   });

@@ -216,7 +216,7 @@ describe('a takeover', () => {
     assert.match(caveats, /demands ident[^]*host names in pg_hba.conf \(db.example.invalid\)/);
     assert.match(caveats, /SET max_wal_senders = 16[^]*synchronous_commit = off/);
     const hasChecksums = (await site.run('show data_checksums')) === 'on';
-    assert.equal(/repair copies the whole database/.test(caveats), !hasChecksums);
+    assert.equal(/repair needs a base backup/.test(caveats), !hasChecksums);
   });
 
   const asAfterCreate = (site: Awaited<ReturnType<typeof start>>, standbyUser: string) =>

@@ -101,7 +101,7 @@ describe('a chosen data directory', () => {
       [`${folder}/link/data`, /cannot write to \/home/],
       [`${folder}/closed/data`, /cannot enter/],
       [`${folder}/etc`, /other files/],
-      [`${folder}/etc/fstab/data`, /not a folder/],
+      [`${folder}/etc/fstab/data`, /not a directory/],
       [`${folder}/disk/data`, /disk from \/etc\/fstab is not mounted/],
     ] as const)
       await assert.rejects(placeIn(path), why);

@@ -21,7 +21,7 @@ Options (default values are in parentheses)
   --playgrounds N  number of clusters that run at the same time (2)
   --cluster KIND   pacemaker or native (pacemaker)
   --subset         run only the cases that are part of \`npm test -- all\`
-  --out FOLDER     folder for summary.txt and the logs of failed cases (dist/faults)
+  --out FOLDER     directory for summary.txt and the logs of failed cases (dist/faults)
   --list           only list the names of the cases
   --help           show this text
 

@@ -200,7 +200,7 @@ describe('a file of certificates', () => {
   it('is refused if no handshake succeeds with it', async () => {
     for (const newKey of [BRAINPOOL, 'ec -pkeyopt ec_paramgen_curve:secp256k1']) {
       const { cert, key } = company.server('odd', issuing, { newKey });
-      await assert.rejects(read([cert, issuing.cert], key), /trial handshake has failed.*P-256/);
+      await assert.rejects(read([cert, issuing.cert], key), /trial handshake failed.*P-256/);
     }
     const sha1 = company.openssl(
       'req -x509 -key own.key -subj /CN=own -CA issuing.crt -CAkey issuing.key -sha1',

@@ -102,7 +102,7 @@ describe('mistakes in the configuration', () => {
       'config-file /nonexistent/pgcm.toml: cannot be read: no such file or directory',
       other,
     ]);
-    assert.deepEqual(await at('/etc'), ['config-file /etc: cannot be read: this is a folder', other]);
+    assert.deepEqual(await at('/etc'), ['config-file /etc: cannot be read: this is a directory', other]);
     assert.deepEqual(await at('/dev/zero'), [
       'config-file /dev/zero: cannot be read: this is not a regular file',
       other,
@@ -182,7 +182,7 @@ describe('relations between options', () => {
     [{ 'pgbouncer-port': '1,2', 'pgbouncer-socket-dir': '/a,/b' }, undefined],
     [
       { 'pgbouncer-port': '1,2,3', 'pgbouncer-socket-dir': '/a,/b' },
-      'has 2 folders and pgbouncer-port has 3 ports',
+      'has 2 directories and pgbouncer-port has 3 ports',
     ],
     [{ 'pgbouncer-port': '1,1' }, 'contain /var/run/postgresql:1 twice'],
     [{ 'etcd-tls-cert': '/c', 'etcd-endpoints': 'https://a' }, 'etcd-tls-cert needs etcd-tls-key'],

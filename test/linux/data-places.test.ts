@@ -174,7 +174,7 @@ it('data that cannot be moved as a whole is not replaced', async () => {
   disk.link('data/pg_tblspc/8', 'data/inner');
   await assert.rejects(
     replaceData(disk.options, mayReplace, () => assert.fail('the copy has begun'), never),
-    /Move that folder out of the data directory/,
+    /Move that directory out of the data directory/,
   );
   assert.ok(disk.hasTables);
 });

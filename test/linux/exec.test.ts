@@ -65,7 +65,7 @@ describe('exec', () => {
   it('reports that a program was killed by a signal', async () => {
     await assert.rejects(
       exec(...sh('kill -SEGV $$'), usual),
-      (error) => hasCode(error, 'unavailable') && error.message.endsWith('ended by signal SIGSEGV'),
+      (error) => hasCode(error, 'unavailable') && error.message.endsWith('terminated by signal SIGSEGV'),
     );
   });
 

@@ -119,7 +119,7 @@ describe('an old primary', () => {
           { timeline: 2, position: 0x4000060n },
         ],
       },
-      /began at different WAL positions/,
+      /began at different LSNs/,
       'copy',
     ],
     ['its history file is missing', { control, primary, ownHistory: undefined }, /is missing/, 'copy'],
@@ -291,7 +291,7 @@ describe('the rejoin of an old primary as a standby', () => {
     manager.rejoin = () => {
       refusals -= 1;
       return refusals >= 0
-        ? Promise.reject(new PgcmError('timed-out', 'crmadmin did not end within 500ms'))
+        ? Promise.reject(new PgcmError('timed-out', 'crmadmin did not exit within 500ms'))
         : readmit();
     };
     assert.deepEqual(await rejoin.run(order, pass, never), { kind: 'streaming', already: false });

@@ -57,7 +57,7 @@ describe('reading a file of the administrator', () => {
     const file = temporaryFile('text');
     execFileSync('mkfifo', [`${file}.pipe`]);
     symlinkSync(file, `${file}.link`);
-    await assert.rejects(readUserBytes(dirname(file), limits), /cannot be read: this is a folder$/);
+    await assert.rejects(readUserBytes(dirname(file), limits), /cannot be read: this is a directory$/);
     await assert.rejects(readUserBytes('/dev/zero', limits), /this is not a regular file$/);
     await assert.rejects(readUserBytes(`${file}.pipe`, limits), /this is not a regular file$/);
     assert.equal(await readUserText(`${file}.link`, limits), 'text');
@@ -66,7 +66,7 @@ describe('reading a file of the administrator', () => {
   it('lets ifExists() allow a missing file, but no other problem', async () => {
     const file = temporaryFile('');
     assert.equal(await ifExists(readUserBytes(`${file}.missing`, limits)), undefined);
-    await assert.rejects(ifExists(readUserBytes(dirname(file), limits)), /this is a folder/);
+    await assert.rejects(ifExists(readUserBytes(dirname(file), limits)), /this is a directory/);
   });
 });
 

@@ -66,7 +66,7 @@ describe('the process behind the web page', () => {
     const first = await started();
     process.kill(Number(first), 'SIGKILL');
     await started(first);
-    assert.match(String(log.of(events.webPageError)[0]?.['error']), /ended with SIGKILL/);
+    assert.match(String(log.of(events.webPageError)[0]?.['error']), /exited with SIGKILL/);
   });
 
   it('is ended if it hangs', async () => {

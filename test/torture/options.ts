@@ -30,7 +30,7 @@ Options
   --plant NAME   put a bug into a copy of pgcm, to check that the test finds it; --list shows all bugs
   --soak         cause no faults, and watch an installed native cluster do its ordinary work for --minutes (default: 60)
   --list         list the kinds of faults and mistakes, and the bugs for --plant
-  --out FOLDER   folder for the log of events (default: dist/torture); after a violation, the test also copies the logs
+  --out FOLDER   directory for the log of events (default: dist/torture); after a violation, the test also copies the logs
                  of all hosts to this folder
   --name NAME    name of the playground (default: torture)
   --keep         keep the cluster after a violation

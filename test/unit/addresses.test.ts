@@ -24,7 +24,7 @@ describe('the addresses of the members', () => {
       asked += 1;
       const address = answers.get(member);
       return address === undefined
-        ? Promise.reject(new PgcmError('timed-out', 'corosync-cfgtool did not end within 500ms'))
+        ? Promise.reject(new PgcmError('timed-out', 'corosync-cfgtool did not exit within 500ms'))
         : Promise.resolve(address);
     };
     addresses = new Addresses(read, 0);
@@ -53,12 +53,12 @@ describe('the addresses of the members', () => {
     await addresses.refresh(['pg01', 'pg02'], never);
     await addresses.refresh(['pg01'], never);
     answers.delete('pg02');
-    assert.match(await of('pg02'), /did not end/);
+    assert.match(await of('pg02'), /did not exit/);
   });
 
   it('reports the error if the lookup of an uncached address fails', async () => {
     answers.delete('pg02');
-    assert.match(await of('pg02'), /did not end within 500ms/);
+    assert.match(await of('pg02'), /did not exit within 500ms/);
   });
 
   it('caches addresses, and waits 1 s before retrying a failed lookup', async () => {

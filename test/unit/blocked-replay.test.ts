@@ -38,7 +38,7 @@ describe('the finding for a standby whose replay waits for a query', () => {
     assert.equal(
       await wrongWith([blocker(7)], { primary: { senders: [] } }),
       'pg03: a query keeps this standby from following pg01. Its replay waits for pid 7 (user bi, database shop), ' +
-        'in a transaction for 45s. Meanwhile, the primary has no standby (to end it, run on pg03: SELECT pg_terminate_backend(7))',
+        'in a transaction for 45s. Meanwhile, the primary has no standby (to terminate it, run on pg03: SELECT pg_terminate_backend(7))',
     );
   });
 

@@ -63,7 +63,7 @@ it('a cancel keeps the copy if the disk has no room for the tables that it must 
   const cluster = Object.assign(new Server('cluster'), { unsaved: 2 ** 52 });
   await assert.rejects(
     end('source', ['cancel'], '', cluster),
-    /rows of public\.gone, and the disk .* has only .* Make room/,
+    /rows of public\.gone, and the disk .* has only .* Free disk space/,
   );
   assert.deepEqual(cluster.dropped, []);
 });

@@ -22,7 +22,7 @@ import { useVirtualTime } from '../support/virtual-time.js';
 import { PgcmError } from '../../src/domain/errors.js';
 
 const HOOK = 'https://chat.example.com/hooks/x';
-const backup = finding('backup', '', 'the last backup has failed');
+const backup = finding('backup', '', 'the last backup failed');
 const silent = finding('etcd-silent', '', 'etcd did not answer');
 const down = (name: string): Finding => finding('member-down', name, 'is offline');
 

@@ -69,7 +69,7 @@ describe('the planner of operations', () => {
         request.kind,
       );
     }
-    assert.match(new SimulatedCluster(['a']).run({ kind: 'restart' }).message, /no standby can take over/);
+    assert.match(new SimulatedCluster(['a']).run({ kind: 'restart' }).message, /no standby can be promoted/);
     assert.equal(new SimulatedCluster(['a']).run({ kind: 'restart', flags: ['force'] }).result, 'done');
   });
 
@@ -229,7 +229,7 @@ describe('an operation does only what was asked, and says what has happened', ()
     const cluster = Object.assign(new SimulatedCluster(), { spoilt });
     const { result, message } = cluster.run({ kind: 'restart' });
     assert.deepEqual([result, cluster.actions], ['stopped', ['restart c']]);
-    assert.match(message, /^c runs again, but could not take over: c: a cannot .* pgcm restart c$/);
+    assert.match(message, /^c runs again, but could not be promoted: c: a cannot .* pgcm restart c$/);
     const forced = Object.assign(new SimulatedCluster(), { spoilt });
     assert.equal(forced.run({ kind: 'restart', flags: ['force'] }).result, 'done');
   });

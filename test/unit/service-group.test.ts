@@ -62,7 +62,7 @@ describe('a group of services', () => {
       new AbortController().signal,
     );
     assert.deepEqual(
-      failures.map(({ error }) => /early has ended unexpectedly/.test(String(error))),
+      failures.map(({ error }) => /early exited unexpectedly/.test(String(error))),
       [true],
     );
   });

@@ -111,6 +111,6 @@ describe('a switchover in a cluster that hands over', () => {
     cluster.onMove = () => void (cluster.timeline += 2);
     const report = await run(cluster, cluster.context({ promoteTimeout: 3_600_000 }));
     assert.deepEqual([report.status, leftovers(cluster)], [5, nothing]);
-    assert.match(errorsOf(report), /pg02 did not take over, and pg01 has become the primary again/);
+    assert.match(errorsOf(report), /pg02 was not promoted, and pg01 has become the primary again/);
   });
 });

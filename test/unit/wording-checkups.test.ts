@@ -65,7 +65,7 @@ const texts: Readonly<Record<string, RegExp>> = {
   'old IDs': /900,000,000 .* shop. pgcm sees nothing.*vacuumdb/,
   'very old IDs, and a slot that is too young to be the cause': /pgcm sees nothing/,
   "old IDs, and a member's slot whose cause is unknown":
-    /^(?!.*pg_drop).*the feedback of the standby pg03.*on pg03, end the oldest transaction/,
+    /^(?!.*pg_drop).*the feedback of the standby pg03.*on pg03, terminate the oldest transaction/,
   'no transaction ID left': /refuses all writes/,
   'no multixact ID left': /refuses to lock a row/,
   'a slot of a backup tool': /barman/,

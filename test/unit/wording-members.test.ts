@@ -18,7 +18,7 @@ it('the reasons in a report have the words that 0.6.0 looks for, and say why the
       failedLogins({ cause: 'exhausted' }),
       /^PostgreSQL lacks the processes, memory or files for a new session$/,
     ],
-    [badDisk(disk, 'not-taken'), /wal.* hangs\. It stays the primary, because no standby has taken over$/],
+    [badDisk(disk, 'not-taken'), /wal.* hangs\. It stays the primary, because no standby has been promoted$/],
     [reported('primary-closed', [], { witness: 'pg02', refusal: why }), /\(pg02: a reason\)$/],
     [reported('copy-failed-twice', 'pg02', { error, isNative: true }), /twice.*an error.*pgcm rebuild pg02$/],
     [reported('copy-failed-twice', 'pg02', { error, isNative: false }), /systemctl restart pgcm-supervise$/],

@@ -51,7 +51,7 @@ const rows: readonly (readonly [Problem, RegExp])[] = [
   [cluster('route-missing', [], { why: undefined }), /no address of the primary.*supervise/],
   [cluster('pause-not-estimated', [], { expiry: 25_000, unread: 0, first: error }), /limited to 25s \(pause-expiry\) \| $/],
   [cluster('pause-not-estimated', [], { expiry: 'never', unread: 1, first: error }), /no limit, because pause-expiry is 0; .*could not read 1 .*: why/],
-  [addition('target-was-named', 'pg03', { safe: [] }), /\| no member can take over safely now: start .*--dry-run/],
+  [addition('target-was-named', 'pg03', { safe: [] }), /\| no member can be promoted safely now: start .*--dry-run/],
   [addition('target-was-named', 'pg03', { safe: ['pg02'] }), /safely now: pg02$/],
   [addition('loss-not-accepted', 'pg01', { loss: carts }), /SET LOGGED.*pgcm\.accept_loss.*add --accept-loss$/],
   [addition('waited-in-vain', [], { found: uncoded('down'), waited: 5_000 }), /^down; pgcm waited 5s, but/],

@@ -26,7 +26,7 @@ export function etcdAlarms(etcd: Caller): EtcdAlarms {
 
 export async function disarm(etcd: Caller, { memberID, alarm }: Alarm, signal: AbortSignal): Promise<void> {
   const request = { action: 'Deactivate', memberID, alarm };
-  await etcd.call({ service: 'Maintenance', method: 'alarm', request, what: 'end an alarm' }, signal);
+  await etcd.call({ service: 'Maintenance', method: 'alarm', request, what: 'clear an alarm' }, signal);
 }
 
 const REWRITE_LIMIT: Milliseconds = 300_000;

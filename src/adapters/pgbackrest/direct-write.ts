@@ -40,6 +40,6 @@ export async function writeDirectly(
   const how = { what, timeout: TIMEOUT, signal, input: bytes };
   const { status, stderr } = await exec('sh', ['-c', script, 'sh', dirname(path), path], how);
   if (status === 0) return;
-  const advice = 'The folder must exist on each member, and belong to the user postgres';
+  const advice = 'The directory must exist on each member, and belong to the user postgres';
   throw new PgcmError('unavailable', `${failed}: ${stderr.trim()}. ${advice}`);
 }

@@ -141,6 +141,6 @@ export function mayStillRun(member: string, sign: string): PgcmError {
   return new PgcmError(
     'refused',
     `nothing was restored on ${member}: the old cluster ${sign}, so it may still run, and two clusters would ruin the ` +
-      'repository. If it is gone for good, add --force. For a copy beside it, add --clone or --follow. For a drill, use: pgcm restore --into',
+      'repository. If it is gone for good, add --force. For a clone or a follower beside it, add --clone or --follow. For a drill, use: pgcm restore --into',
   );
 }

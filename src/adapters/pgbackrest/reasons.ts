@@ -2,7 +2,7 @@ export const UNDECRYPTABLE =
   'its files cannot be decrypted. Was it set up with another passphrase, or without one?';
 
 const ADVICE: readonly (readonly [RegExp, string])[] = [
-  [/Permission denied/, '. The folder must exist on each member, and belong to the user postgres'],
+  [/Permission denied/, '. The directory must exist on each member, and belong to the user postgres'],
   [/unable to verify certificate/, '. For a private CA, add --storage-ca-file'],
   [/repo1-azure-key/, '. In Azure, --instance-role needs pgBackRest 2.58 or 2.59'],
   [

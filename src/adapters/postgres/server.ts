@@ -323,7 +323,7 @@ export class PostgresServer implements Server {
       const why =
         state.kind === 'empty'
           ? 'is empty'
-          : 'has no usable data: a copy, a rewind or pgcm create was interrupted or has failed';
+          : 'has no usable data: a base backup, a rewind or pgcm create was interrupted or failed';
       throw new PgcmError(
         'conflict',
         `PostgreSQL of ${member} cannot start, because ${dataDirectory} ${why}`,
@@ -424,7 +424,7 @@ async function systemIdentifierOf(dataDirectory: string): Promise<string | undef
   }
   throw new PgcmError(
     'refused',
-    `${dataDirectory} contains files, but no database cluster (global/pg_control is missing). Does postgres-data-dir name the right folder?`,
+    `${dataDirectory} contains files, but no database cluster (global/pg_control is missing). Does postgres-data-dir name the right directory?`,
   );
 }
 

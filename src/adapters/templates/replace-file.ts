@@ -93,7 +93,7 @@ async function writeNow(
   } catch (error) {
     if (error instanceof PgcmError) throw error;
     const hint = hasSystemCode(error, 'EACCES', 'EPERM', 'EROFS')
-      ? '; the user who runs pgcm must be allowed to write to the folder of this file, and to set the owner of the file'
+      ? '; the user who runs pgcm must be allowed to write to the directory of this file, and to set the owner of the file'
       : '';
     throw new PgcmError(
       'unavailable',

@@ -39,7 +39,7 @@ export async function initFollower(
       'existing',
     ),
   );
-  stdout.write(`For the takeover: ${await describePlace(given, secrets.place)}`);
+  stdout.write(`For the promotion: ${await describePlace(given, secrets.place)}`);
   const steps = [
     followStep(given, backup, secrets, [
       ...(flags?.has('delay') === true ? [`--delay=${formatDuration(config.delay)}`] : []),
@@ -54,7 +54,7 @@ export async function initFollower(
       ((await new FollowerFiles(places.state).report())?.at ?? 0) > startedAt;
     await until(hasReported, { what: 'waiting for the follower', every: 200, limit: 60_000 }, signal);
     stdout.write(
-      `\n${host.name} is a follower. A new one first has to catch up. Keep the kit.\nTo take over, repeat this command without --follow and --delay.\n\n`,
+      `\n${host.name} is a follower. A new one first has to catch up. Keep the kit.\nTo promote it, repeat this command without --follow and --delay.\n\n`,
     );
     await showFollower(places.state, stdout);
   }

@@ -73,7 +73,7 @@ async function requestRefresh(
     if (why !== undefined) throw new PgcmError('refused', why);
     const coordination = coordinationStore(etcd, config, log);
     for (const earlier of unfinished(known.operations).filter(isRefresh)) {
-      stdout.write(`An earlier refresh must end first. To end it now, run: pgcm cancel ${earlier.id}\n`);
+      stdout.write(`An earlier refresh must end first. To cancel it now, run: pgcm cancel ${earlier.id}\n`);
       await watchOperation(earlier, coordination, context);
     }
     stdout.write(

@@ -38,7 +38,7 @@ async function restore(context: Context): Promise<number> {
   if (modes.length !== 1 || (config.into !== '' && config.to === '') || (kit !== '' && config.into === ''))
     throw new PgcmError(
       'usage',
-      'usage: pgcm restore --to TIME [--into FOLDER [--from-backup KIT]] | --into FOLDER | --undo | --discard',
+      'usage: pgcm restore --to TIME [--into DIRECTORY [--from-backup KIT]] | --into DIRECTORY | --undo | --discard',
     );
   const target = config.to === '' ? undefined : parseTarget(config.to, new Date());
   if (target !== undefined && kit !== '')

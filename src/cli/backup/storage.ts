@@ -68,7 +68,7 @@ function optionsAt(location: string, access: Access, config: StorageConfig): Pro
   if (location.startsWith('azure://')) return azureOptions(location, access);
   if (location.startsWith('gs://')) return googleOptions(location, access);
   throw wrong(
-    `${shown(location)} is no repository. Give the absolute path of a folder that all members share, ` +
+    `${shown(location)} is no repository. Give the absolute path of a directory that all members share, ` +
       's3://BUCKET/PATH, gs://BUCKET/PATH or azure://ACCOUNT/CONTAINER/PATH',
   );
 }

@@ -28,7 +28,7 @@ function instantIn(text: string, now: Date): Instant {
   const typed = parseTime(text, now);
   if (typed === undefined)
     throw wrong(
-      `${quote(text)} is not valid. Give a time such as '${localTime(now)}' or '10 minutes ago', a WAL position, point:NAME, or latest`,
+      `${quote(text)} is not valid. Give a time such as '${localTime(now)}' or '10 minutes ago', an LSN, point:NAME, or latest`,
     );
   if (!typed.ok) throw wrong(typed.why);
   const { value } = typed;

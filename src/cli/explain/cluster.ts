@@ -39,7 +39,7 @@ export const clusterGroup = {
     },
     'host-down': {
       means: 'The host of a standby is down. The switchover does not need it.',
-      risk: 'One standby fewer can take over afterwards.',
+      risk: 'One standby fewer can be promoted afterwards.',
       cure: 'Start the host. If it is lost for good, run `pgcm remove NODE`.',
     },
     'supervise-down': {
@@ -50,7 +50,7 @@ export const clusterGroup = {
     'standby-down': {
       means:
         'A standby that the switchover does not need is down, or keeps the old version after an upgrade.',
-      risk: 'Readers may get errors, and one standby fewer can take over.',
+      risk: 'Readers may get errors, and one standby fewer can be promoted.',
       cure: 'Bring the standby back as the finding says.',
       see: ['troubleshooting.md#a-standby-is-down'],
     },
@@ -65,13 +65,13 @@ export const clusterGroup = {
       cure: 'Run the command as root on a database host.',
     },
     'bad-version': {
-      means: 'A host has a version of a program that is known to be bad.',
+      means: 'A host has a version of a binary that is known to be bad.',
       risk: 'The finding names the defect.',
       cure: 'Install another version.',
       see: ['install.md#tested-versions'],
     },
     'untested-version': {
-      means: 'A host has a version of a program with which pgcm is not tested.',
+      means: 'A host has a version of a binary with which pgcm is not tested.',
       risk: 'It may behave differently.',
       cure: 'Prefer a tested version, or try a switchover and a restore on a test cluster.',
       see: ['install.md#tested-versions'],
@@ -126,7 +126,7 @@ export const clusterGroup = {
     },
     'import-stalled': {
       means: 'The replication of an import has stopped or may have a gap, or its slot keeps much WAL.',
-      risk: 'The copy falls behind, and the WAL can fill a disk.',
+      risk: 'The import falls behind, and the WAL can fill a disk.',
       cure: 'Remove the cause that the finding names.',
       see: ['import.md#if-something-fails'],
     },
@@ -143,9 +143,9 @@ export const clusterGroup = {
     },
     backup: {
       means:
-        'A backup or its verification has failed or is overdue, or the archive has a gap. As a note: pgcm makes no backups.',
+        'A backup or its verification failed or is overdue, or the archive has a gap. As a note: pgcm makes no backups.',
       risk: 'You may be unable to restore recent data.',
-      cure: '`pgcm backup list` says what has failed. Remove the cause, and run `pgcm backup now`. To begin with backups, see `pgcm backup setup --help`.',
+      cure: '`pgcm backup list` says what failed. Remove the cause, and run `pgcm backup now`. To begin with backups, see `pgcm backup setup --help`.',
       see: ['troubleshooting.md#backups-fail'],
     },
     'virtual-address': {

@@ -5,14 +5,14 @@ export const healthGroup = {
   kinds: {
     'config-error': {
       means:
-        'A configuration file has an error, as it is on the disk now. If pgcm runs PostgreSQL, it also finds a `listen_addresses` that shuts out all other hosts, limits too low for the slots, and missing preload libraries, socket folders and TLS files. An error in `pg_ident.conf` is a notice, and needs PostgreSQL 15.',
+        'A configuration file has an error, as it is on the disk now. If pgcm runs PostgreSQL, it also finds a `listen_addresses` that shuts out all other hosts, limits too low for the slots, and missing preload libraries, socket directories and TLS files. An error in `pg_ident.conf` is a notice, and needs PostgreSQL 15.',
       risk: 'PostgreSQL may ignore reloads, and may not start again.',
       cure: 'Correct the line that the finding names, and reload. Do not restart the member before that.',
       see: ['troubleshooting.md#a-failover-might-not-work'],
     },
     unfit: {
       means:
-        'The standby could not take over, for example because an error in its configuration makes it ignore reloads.',
+        'The standby could not be promoted, for example because an error in its configuration makes it ignore reloads.',
       risk: 'A failover to it would not work.',
       cure: 'Remove the cause that the finding names.',
       see: ['troubleshooting.md#a-failover-might-not-work'],
@@ -73,8 +73,8 @@ export const healthGroup = {
     },
     'replay-blocked': {
       means: 'A query on this standby keeps it from following the primary.',
-      risk: 'The standby falls behind, and cannot take over meanwhile.',
-      cure: 'Let the query finish, or end it with the statement in the finding. The standby needs no restart and no rebuild.',
+      risk: 'The standby falls behind, and cannot be promoted meanwhile.',
+      cure: 'Let the query finish, or terminate it with the statement in the finding. The standby needs no restart and no rebuild.',
       see: ['troubleshooting.md#a-query-blocks-a-standby'],
     },
     'bad-page': {
@@ -85,7 +85,7 @@ export const healthGroup = {
     },
     'disk-fault': {
       means: 'A disk of this member hangs, or fails to write.',
-      risk: 'Commits can wait or fail, and the member cannot take over.',
+      risk: 'Commits can wait or fail, and the member cannot be promoted.',
       cure: "Check the kernel's log, the storage and the load of that host.",
       see: ['disks.md#a-disk-is-slow-hangs-or-fails'],
     },
@@ -120,7 +120,7 @@ export const healthGroup = {
     },
     'needless-failovers': {
       means: 'At least two failovers in 24 hours replaced a primary whose host was only paused or cut off.',
-      risk: 'Each failover ends the running transactions.',
+      risk: 'Each failover aborts the running transactions.',
       cure: 'Avoid the pauses, or raise `silence-timeout`. Clients then wait longer after a real failure.',
       see: ['troubleshooting.md#paused-hosts-cause-failovers'],
     },
@@ -224,7 +224,7 @@ export const healthGroup = {
     },
     'copy-stopped': {
       means:
-        'A copy of the primary has failed twice in the same way. It is a note if the member streams with its old data.',
+        'A base backup of the primary failed twice in the same way. It is a note if the member streams with its old data.',
       risk: 'The member gets no new data. The cause may be on the primary.',
       cure: 'Read the error in the finding, and see "A copy fails" in the manual.',
       see: ['disks.md'],
@@ -236,9 +236,9 @@ export const healthGroup = {
     },
     'not-checked': {
       means:
-        "The checks failed on this member, or pgcm's role lacks the rights. It is a problem only if pgcm runs PostgreSQL.",
+        "The checks failed on this member, or pgcm's role lacks the privileges. It is a problem only if pgcm runs PostgreSQL.",
       risk: 'Other problems of this member stay hidden.',
-      cure: 'Remove the cause that the finding names, or grant the rights.',
+      cure: 'Remove the cause that the finding names, or grant the privileges.',
       see: ['reference/findings.md#rights-for-the-checks'],
     },
     'archive-failing': {
@@ -277,13 +277,13 @@ export const healthGroup = {
       means:
         'Transaction or multixact IDs run out. This is a note from an age of 1 billion, and a problem from 1.5 billion.',
       risk: 'At about 2.1 billion, PostgreSQL refuses all writes. No failover helps.',
-      cure: 'End what the finding names as holding back VACUUM. Then run `vacuumdb --all` on the primary, without `--full` or `--analyze`.',
+      cure: 'Terminate or drop what the finding names as holding back VACUUM. Then run `vacuumdb --all` on the primary, without `--full` or `--analyze`.',
       see: ['troubleshooting.md#transaction-ids-run-out'],
     },
     'wraparound-stop': {
       means: 'Transaction or multixact IDs have run out.',
       risk: 'PostgreSQL refuses all writes. No failover or restart helps.',
-      cure: 'End what the finding names as holding back VACUUM. Then run `vacuumdb --all` on the primary, without `--full` or `--analyze`.',
+      cure: 'Terminate or drop what the finding names as holding back VACUUM. Then run `vacuumdb --all` on the primary, without `--full` or `--analyze`.',
       see: ['troubleshooting.md#transaction-ids-run-out'],
     },
     'pending-restart': {

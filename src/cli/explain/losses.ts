@@ -13,7 +13,7 @@ export const lossesGroup = {
     },
     'slot-not-ready': {
       means: 'This standby has no usable copy of a failover slot.',
-      risk: 'The slot would be lost if this standby took over.',
+      risk: 'The slot would be lost if this standby were promoted.',
       cure: 'Wait for the copy. If the finding stays, remove the cause that it names.',
       see: ['logical-replication.md#a-copy-is-not-ready'],
     },

@@ -91,7 +91,7 @@ export const proxiesGroup = {
       see: ['operations.md#sessions'],
     },
     'not-prepared': {
-      means: 'A part of the work before the pause has failed.',
+      means: 'A part of the work before the pause failed.',
       risk: 'That costs only time.',
       cure: 'Nothing.',
       see: ['concepts.md#before-the-pause'],
@@ -136,7 +136,7 @@ export const proxiesGroup = {
     'clients-wait': {
       means: 'Clients have waited 10 s for a pool.',
       risk: 'The application hangs, although the primary works.',
-      cure: 'The finding names the oldest blocker, and the statement that ends it. That rolls back its transaction.',
+      cure: 'The finding names the oldest blocker, and the statement that terminates it. That rolls back its transaction.',
       see: ['troubleshooting.md#clients-wait-for-a-pool', 'connect.md#when-clients-wait-for-a-pool'],
     },
     'unread-proxy': {

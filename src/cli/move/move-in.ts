@@ -61,7 +61,7 @@ async function moveIn(context: CommandContext<'move-in'>, given: Moving): Promis
     const move = await store.read(signal).catch(() => undefined);
     if (move?.system !== given.cluster.system || !isUnderWay(move)) throw error;
     // The way back takes a while, and may be interrupted.
-    stdout.write(`\nThe move has failed: ${describeError(error)}\n\n`);
+    stdout.write(`\nThe move failed: ${describeError(error)}\n\n`);
     const outcome = await runSteps([retreat(given)], stdout).then(
       () =>
         `The move was taken back, and ${manager.name} runs all members. Remove the cause, and begin again on the standbys`,

@@ -27,7 +27,7 @@ export async function withEdited(
     const child = spawn('sh', ['-c', `${editor} "$1"`, 'sh', file], { stdio: 'inherit' });
     const [ended] = (await once(child, 'exit')) as [number | null];
     if (ended !== 0)
-      throw new PgcmError('usage', `the editor (${editor}) has failed. To use another one, set EDITOR`);
+      throw new PgcmError('usage', `the editor (${editor}) failed. To use another one, set EDITOR`);
     status = await use(file);
     return status;
   } finally {

@@ -54,9 +54,9 @@ export const operationTexts = {
     statuses: operationStatuses,
   },
   rebuild: {
-    summary: 'replace the data of a standby with a new copy',
+    summary: 'replace the data of a standby with a new base backup',
     about: [
-      'The standby is stopped during the copy. Its old data stays until the copy is complete, and starts again if you ' +
+      'The standby is stopped during the base backup. Its old data stays until the base backup is complete, and starts again if you ' +
         'cancel, unless you give --discard-data. A switchover is possible meanwhile.',
       NATIVE,
     ],
@@ -66,7 +66,7 @@ export const operationTexts = {
     summary: 'set up, make, list and verify backups',
     about: [
       'pgBackRest makes the backups.',
-      'LOCATION is a shared folder, s3://BUCKET/PATH, gs://BUCKET/PATH or azure://ACCOUNT/CONTAINER/PATH.',
+      'LOCATION is a shared directory, s3://BUCKET/PATH, gs://BUCKET/PATH or azure://ACCOUNT/CONTAINER/PATH.',
       NATIVE,
     ],
     statuses: operationStatuses,
@@ -83,7 +83,7 @@ export const operationTexts = {
   upgrade: {
     summary: 'upgrade PostgreSQL to a later major version',
     about: [
-      'pgcm checks all members, rehearses on a copy of the schema, and runs pg_upgrade while pooled clients wait. One standby ' +
+      'pgcm checks all members, does a trial run on a copy of the schema, and runs pg_upgrade while pooled clients wait. One standby ' +
         'keeps the old version until --finish. --back returns to it, and loses all commits since the upgrade.',
       'Requires cluster-manager = "native".',
     ],

@@ -2,7 +2,7 @@ import { interrupted, usual, type CommandText } from '../command-text.js';
 
 const statuses = [
   usual[0],
-  ['1', 'a step has failed: run the command again'],
+  ['1', 'a step failed: run the command again'],
   usual[2],
   ['3', 'refused: nothing was changed, and the message says what to do'],
   [interrupted[0], `${interrupted[1]}: run the command again`],
@@ -31,7 +31,7 @@ export const recoveryTexts = {
   rejoin: {
     summary: 'add a lost host again, and discard its data',
     about: [
-      'Run this command as root on a host that `pgcm recover` has declared lost. The host copies the data of the primary, and ' +
+      'Run this command as root on a host that `pgcm recover` has declared lost. The host takes a base backup of the primary, and ' +
         'becomes a standby. If it has commits that the cluster lacks, the command asks first.',
       'On a member that keeps commits which the primary has lost, it asks, and then lets pgcm repair that member.',
     ],

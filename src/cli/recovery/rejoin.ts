@@ -56,7 +56,7 @@ export const run: Command<'rejoin'> = async (context) => {
     if (lost === undefined && !(await system.exists(places.rejoining)))
       throw new PgcmError(
         'refused',
-        `${host.name} keeps no commits that the primary lacks. It has not heard that pgcm recover declared it lost, or has rejoined already. See: pgcm status. To copy the data of a standby anew, run: pgcm rebuild MEMBER`,
+        `${host.name} keeps no commits that the primary lacks. It has not heard that pgcm recover declared it lost, or has rejoined already. See: pgcm status. To give a standby a new base backup, run: pgcm rebuild MEMBER`,
       );
     const access = { etcd, isExternalEtcd: !isOwnEtcd(config), log };
     const enrolment = { kind: 'database', ...host, key: keyHash(publicKeyOf(await ownKey(system))) } as const;
@@ -90,7 +90,7 @@ export const run: Command<'rejoin'> = async (context) => {
             },
           ]),
       {
-        what: 'discard the data, and copy that of the primary',
+        what: 'discard the data, and take a base backup of the primary',
         run: async (report) => {
           if (lost !== undefined) {
             await turnOff(system, 'pgcm-supervise');

@@ -47,7 +47,7 @@ async function pack(
     const args = ['--create', '--gzip', '--file', '-', '--directory', scratch, folder];
     const options = { signal, timeout: LIMIT, encoding: 'latin1', maxOutput: LARGEST } as const;
     const { status, stdout, stderr } = await exec('tar', args, options);
-    if (status !== 0) throw new PgcmError('unavailable', `tar has failed: ${stderr}`);
+    if (status !== 0) throw new PgcmError('unavailable', `tar failed: ${stderr}`);
     return Buffer.from(stdout, 'latin1');
   } finally {
     await removeTree(scratch);

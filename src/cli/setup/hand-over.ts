@@ -87,7 +87,7 @@ export const run: Command<'hand-over'> = async ({ config, log, signal, stdout })
       say(describeError(error)),
     );
   const found: { to?: string | undefined; whyNot: string; isPrimary: boolean } = {
-    whyNot: 'no standby can take over',
+    whyNot: 'no standby can be promoted',
     isPrimary: false,
   };
   const isDecided = async (): Promise<boolean> => {

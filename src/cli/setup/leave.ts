@@ -101,7 +101,7 @@ async function handBack(
     if (notes.length > 0) stdout.write(`\n${notes.join('')}`);
   }
   stdout.write(
-    `\nThe database is writable, and no longer needs pgcm. To remove the program: apt purge pgcm\n`,
+    `\nThe database is writable, and no longer needs pgcm. To remove the package: apt purge pgcm\n`,
   );
 }
 

@@ -69,7 +69,7 @@ export async function siteCertificateSteps(
     if (hidden !== undefined)
       throw new PgcmError(
         'usage',
-        `pgcm's services on ${hostname()} cannot see ${hidden}. Put the file into a folder such as /etc/ssl/private`,
+        `pgcm's services on ${hostname()} cannot see ${hidden}. Put the file into a directory such as /etc/ssl/private`,
       );
   }
   const { own, chain, warnings } = await checkSiteFiles(system, files, signal);

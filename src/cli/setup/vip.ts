@@ -102,7 +102,7 @@ export async function joinVip({ name }: Host, system: System, signal: AbortSigna
     if (config['postgres-data-dir'] === '') return '';
     const obstacle = obstacleOf(name, await observeVip({ etcd, log: silentLog, known: '' }, signal));
     return obstacle === undefined
-      ? `\n${name} can take over the virtual address ${address}.\n`
+      ? `\n${name} can hold the virtual address ${address}.\n`
       : `\nWarning: ${obstacle}\n`;
   };
   return withEtcd(config, follow).catch((error: unknown) => {

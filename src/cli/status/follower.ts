@@ -45,7 +45,7 @@ export async function followerStatus(stateDirectory: string): Promise<LiveConten
     `Follows      ${location}${delay > 0 ? `, with a delay of ${spanText(delay)}` : ''}`,
     `Behind       ${describeLag(behind)}`,
     `Would lose   ${describeLoss(unarchived)}`,
-    `Position     ${position ?? 'unknown'}`,
+    `LSN${position ?? 'unknown'}`,
     `Last commit  ${lastCommitAt ?? 'none replayed since the backup'}`,
     `Read it      runuser -u postgres -- psql -h ${files.folder} -p 5432 DATABASE`,
   ];
@@ -81,7 +81,7 @@ function whyStale(report: FollowerReport | undefined): string | undefined {
 }
 
 function describeLoss(bytes: number | undefined): string {
-  if (bytes === undefined) return 'unknown, without a WAL position from the source';
+  if (bytes === undefined) return 'unknown, without an LSN from the source';
   return `${bytes === 0 ? 'nothing' : `${roundedSize(bytes)} of WAL that is not archived`}, as of the source's last heartbeat`;
 }
 

@@ -48,7 +48,7 @@ export async function runSwitchover(
     if (status === 0) return DONE;
     return {
       ending: 'failed',
-      failure: 'pgcm failover has ended without a report. See the log of pgcm supervise',
+      failure: 'pgcm failover exited without a report. See the log of pgcm supervise',
     };
   }
 }

@@ -183,14 +183,14 @@ export const clusterStatus = new JsonRecord(
         text: text(1_000, 'What pgcm is doing or waiting for.'),
         step: text(
           200,
-          'The step of a copy, rewind or replay, with its progress. Otherwise missing.',
+          'The step of a base backup, rewind or replay, with its progress. Otherwise missing.',
         ).optional(),
       }),
       100,
       'The current activity of pgcm on each member. Only native clusters report this.',
     ),
     backups: object({
-      location: text(2_000, 'The folder, or a URL such as s3://BUCKET/PATH.'),
+      location: text(2_000, 'The directory, or a URL such as s3://BUCKET/PATH.'),
       count: count('The number of backups in the repository.'),
       restorable_from: date('The earliest time that can be restored. Missing without a backup.').optional(),
       ranges: timeRanges,

@@ -62,7 +62,7 @@ export const clusterOptions = {
     commands: [...native, 'cluster-config'],
     explain:
       'The role with which standbys connect to the primary. pg_rewind uses the same role. ' +
-      'docs/pacemaker.md lists the rights that the role needs.',
+      'docs/pacemaker.md lists the privileges that the role needs.',
   }),
   'standby-conninfo': option({
     kind: text({ empty: 'allowed' }),
@@ -95,7 +95,7 @@ export const clusterOptions = {
     commands: ['cluster-config'],
     explain:
       'Allows pgcm to rebuild a member that pg_rewind cannot repair. A rebuild replaces the data of the ' +
-      'member with a copy from the primary. Without this option, such a member does not start. The log ' +
+      'member with a base backup from the primary. Without this option, such a member does not start. The log ' +
       'then shows a command that you can run to allow the rebuild.',
   }),
   'agent-start-timeout': option({
@@ -105,7 +105,7 @@ export const clusterOptions = {
     explain:
       'How long Pacemaker waits for the start action of the resource agent. The agent has a separate, ' +
       'fixed limit: it waits at most 20 s for PostgreSQL to start. Then the action returns, even if the ' +
-      'member is still copying data from the primary. Pacemaker does not promote a member while a start ' +
+      'member is still taking a base backup of the primary. Pacemaker does not promote a member while a start ' +
       'action is running. If there is no primary, a slow start therefore keeps clients waiting.',
   }),
   'no-fencing': option({

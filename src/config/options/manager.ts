@@ -32,7 +32,7 @@ export const managerOptions = {
     commands: ['supervise', 'cluster-config'],
     explain:
       'Only with pacemaker-agent = "pgcm": the unix socket on which supervise answers the resource agent. ' +
-      'The folder of the socket must be accessible only to root and to the system user that runs ' +
+      'The directory of the socket must be accessible only to root and to the system user that runs ' +
       'PostgreSQL.',
   }),
   'member-name': option({

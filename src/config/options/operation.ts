@@ -178,7 +178,7 @@ export const operationOptions = {
     default: '',
     commands: ['restore'],
     explain:
-      'Starts a separate server in this new or empty folder, and leaves the cluster alone. Without --to, it starts the server of an earlier restore again.',
+      'Starts a separate server in this new or empty directory, and leaves the cluster alone. Without --to, it starts the server of an earlier restore again.',
   }),
   'max-pause': option({
     kind: duration(),
@@ -226,7 +226,7 @@ export const operationOptions = {
     default: false,
     commands: ['import'],
     explain:
-      'Switches although the two sides differ in rights or objects that the command has named. It counts only as a flag.',
+      'Switches although the two sides differ in privileges or objects that the command has named. It counts only as a flag.',
   }),
   'accept-functions': option({
     kind: boolean(),
@@ -284,7 +284,7 @@ export const operationOptions = {
     default: 0,
     commands: ['init', 'follow'],
     explain:
-      'With follow: how long the follower stays behind. Clients wait longer for its takeover. It counts only as a flag. Without it, a follower keeps its delay.',
+      'With follow: how long the follower stays behind. Clients wait longer for its promotion. It counts only as a flag. Without it, a follower keeps its delay.',
   }),
   repository: option({
     kind: text({ empty: 'allowed' }, 'LOCATION'),
@@ -304,10 +304,10 @@ export const operationOptions = {
     default: false,
     commands: ['rebuild', 'init', 'follow'],
     explain:
-      "Gives up the member's old data first, so that the disk needs no room for two copies. That includes commits " +
+      "Gives up the member's old data first, so that the disk needs no disk space for two copies. That includes commits " +
       'which only this member has. With use-backup, only the ' +
       'files that differ are restored. With follow, a follower begins again from a backup. With clone, an existing clone gets new data, ' +
-      'and needs room for both copies. It counts only as a flag.',
+      'and needs disk space for both copies. It counts only as a flag.',
   }),
   'terminate-blockers': option({
     kind: duration('allowed'),

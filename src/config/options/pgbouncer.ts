@@ -23,8 +23,8 @@ export const pgbouncerOptions = {
     default: ['/var/run/postgresql'],
     commands: daemons,
     explain:
-      'unix_socket_dir of PgBouncer. If this host runs several PgBouncers with different folders, list ' +
-      'one folder for each port in pgbouncer-port, in the same order.',
+      'unix_socket_dir of PgBouncer. If this host runs several PgBouncers with different directories, list ' +
+      'one directory for each port in pgbouncer-port, in the same order.',
   }),
   'pgbouncer-port': option({
     kind: list(port()),

@@ -9,7 +9,7 @@ export const postgresOptions = {
     default: '/var/run/postgresql',
     commands: [...native, 'adopt', 'cluster-config', 'stop-postgres'],
     explain:
-      'The socket folder of the local PostgreSQL. To connect over TCP, set this option to a host name.',
+      'The socket directory of the local PostgreSQL. To connect over TCP, set this option to a host name.',
   }),
   'postgres-port': option({
     kind: port(),
@@ -102,15 +102,15 @@ export const postgresOptions = {
     default: '',
     commands: [...native, 'adopt', 'cluster-config', 'stop-postgres'],
     explain:
-      'The folder of the programs of PostgreSQL. In a native cluster, %v stands for the major version. If not set: /usr/lib/postgresql/VERSION/bin.',
+      'The directory of the binaries of PostgreSQL. In a native cluster, %v stands for the major version. If not set: /usr/lib/postgresql/VERSION/bin.',
   }),
   'agent-state-dir': option({
     kind: path('refused'),
     default: '/var/lib/pgcm',
     commands: [...native, 'adopt', 'cluster-config'],
     explain:
-      'Only if pgcm runs PostgreSQL: the folder for the persistent state of pgcm. For example, the folder ' +
+      'Only if pgcm runs PostgreSQL: the directory for the persistent state of pgcm. For example, the directory ' +
       "holds this member's latest copy of the entitlement record (the list of members that may be " +
-      'promoted). The folder must survive a reboot, and must be outside the data directory.',
+      'promoted). The directory must survive a reboot, and must be outside the data directory.',
   }),
 } as const;

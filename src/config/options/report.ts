@@ -44,7 +44,7 @@ export const reportOptions = {
     commands: ['report'],
     explain:
       'The archive to write. It must not exist yet. Pass it as a positional argument: pgcm report PATH. If not ' +
-      'set, pgcm writes pgcm-report-HOST-TIME.tar.gz into the current folder.',
+      'set, pgcm writes pgcm-report-HOST-TIME.tar.gz into the current directory.',
   }),
   'forget-proxy': option({
     kind: text({ empty: 'allowed' }, 'ID'),

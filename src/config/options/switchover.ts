@@ -9,7 +9,7 @@ const TO = {
     'The member to promote. Use the name that it has in the cluster manager. In a native cluster, it can be any healthy ' +
     'standby. Otherwise, it must have every acknowledged commit. Defaults to the synchronous standby.',
   restore:
-    'Where the restore ends. Give a time with its zone, a WAL position, point:NAME for a restore point, or latest.',
+    'Where the restore ends. Give a time with its zone, a LSN, point:NAME for a restore point, or latest.',
   upgrade: 'The major version of PostgreSQL.',
 } as const;
 
@@ -19,7 +19,7 @@ const FORCE = byCommand({
     'finding that could cause split brain, or lose a synchronous commit, and it does not replace accept-loss. But if ' +
     'the primary admits no logins, it accepts the loss of any unlogged tables and slots. If the shutdown then outlasts ' +
     'handover-timeout, commits with synchronous_commit = off can be lost too.',
-  restart: 'Proceeds although a member is down or fails a check, or no standby can take over.',
+  restart: 'Proceeds although a member is down or fails a check, or no standby can be promoted.',
   recover: 'Proceeds although most hosts of etcd are up. Use it if their etcd has lost its data.',
   cancel: "Ends a host's turn to reboot, so that a second host can go down.",
   certificates: 'Replaces the CA although the lost hosts of a recovery have not rejoined.',
@@ -36,12 +36,12 @@ const FORCE = byCommand({
   restore: 'Proceeds although a member is down, or a restored database accepts no login.',
   upgrade:
     'Overrides the checks of the pause. With --finish or --back, it leaves out members that are down. With --back, ' +
-    'it also accepts a member without room for a second copy.',
+    'it also accepts a member without disk space for a second copy.',
   import:
     'Proceeds although a member is down. pgcm import finish then ends the import even if the source is gone.',
   init: 'With --from-backup, skips the check that the old cluster has stopped writing to the repository, and has not left it.',
   create: 'Skips the check that no other cluster writes to the repository from which the data is restored.',
-  follow: 'Takes over without the check that the source has stopped writing to the repository.',
+  follow: 'Promotes a follower without the check that the source has stopped writing to the repository.',
 });
 
 /** `pgcm failover`. */

@@ -207,7 +207,7 @@ class RemoteNodes implements Partial<NodeService> {
         throw new PgcmError(
           'timed-out',
           `rejoin: after ${formatDuration(timeout)} (rejoin-timeout), ${member} does not stream from ${primary.name}: ${last}. The log of ` +
-            `the cluster manager on ${member} shows the reason. To copy the data to ${member} again, run: ${commands.join(' && ')}`,
+            `the cluster manager on ${member} shows the reason. To give ${member} a new base backup, run: ${commands.join(' && ')}`,
         );
       }
       if ((await sleep(REJOIN_INTERVAL, signal)) === 'aborted') throw abortError(signal, 'rejoin');

@@ -36,7 +36,7 @@ export function describeTarget(target: Target): string {
       .replace('Z', target.micros ? `${String(target.micros).padStart(3, '0')}Z` : 'Z');
   return target.kind === 'point'
     ? `the restore point ${JSON.stringify(target.name)}`
-    : `the WAL position ${formatPosition(target.position)}`;
+    : `the LSN ${formatPosition(target.position)}`;
 }
 
 /** With this value of --to, a follower takes over without more WAL. That works after a gap, and without the repository. */

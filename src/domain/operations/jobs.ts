@@ -165,7 +165,7 @@ export function operationJob(operation: Operation): ClusterJob {
     traits: traitsOf(operation),
     awaits: stuck ?? (kind === 'rebuild' ? members : []),
     text: `"${titleOf(operation)}" is ${stuck === undefined ? 'running' : 'stuck'}, for ${by}`,
-    advice: `To watch it, run: pgcm operations ${id}. To end it, run: pgcm cancel ${id}`,
+    advice: `To watch it, run: pgcm operations ${id}. To cancel it, run: pgcm cancel ${id}`,
   };
 }
 
@@ -228,8 +228,8 @@ const joinJob = ({ name }: MemberReport): ClusterJob => ({
   kind: 'join',
   id: `join-${name}`,
   letsPass: ['forced'],
-  text: `${name} copies the data of the cluster`,
-  advice: `To give up that copy, run on ${name}: systemctl stop pgcm-supervise`,
+  text: `${name} takes a base backup of the cluster`,
+  advice: `To give up that base backup, run on ${name}: systemctl stop pgcm-supervise`,
 });
 
 export const CA_JOB: ClusterJob = {
@@ -237,7 +237,7 @@ export const CA_JOB: ClusterJob = {
   id: 'replace-ca',
   text: 'the CA is being replaced',
   advice:
-    'To watch it, run on a database host: pgcm certificates replace-ca. To end it, run: pgcm cancel replace-ca',
+    'To watch it, run on a database host: pgcm certificates replace-ca. To cancel it, run: pgcm cancel replace-ca',
 };
 
 const importJob = (state: ImportState): ClusterJob => ({

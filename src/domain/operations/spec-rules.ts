@@ -42,7 +42,7 @@ export function mistakesIn(spec: Spec, members: readonly string[]): readonly str
     ),
     ...all.flatMap(([name]) =>
       spec.backup?.isOn === true && /^archive_(mode|command|library)$/.test(name)
-        ? `${name} cannot be set while pgcm makes backups. To end them, run: pgcm backup off`
+        ? `${name} cannot be set while pgcm makes backups. To stop them, run: pgcm backup off`
         : [],
     ),
     ...spec.hba.flatMap((rule) => mistakeInRule(rule) ?? []),

@@ -82,7 +82,7 @@ async function readTemplate(path: string, signal: AbortSignal): Promise<string> 
     try {
       return await readFile(path, { encoding: 'utf8', signal: within });
     } catch (cause) {
-      const remedy = 'this file is part of pgcm: copy templates/ to the folder that contains dist/';
+      const remedy = 'this file is part of pgcm: copy templates/ to the directory that contains dist/';
       throw new PgcmError('bad-template', `cannot read ${path}: ${describeError(cause)}; ${remedy}`, {
         cause,
       });

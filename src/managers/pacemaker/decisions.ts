@@ -79,7 +79,7 @@ export function decideUnderPacemaker(situation: AgentSituation): Decision {
   return {
     ...decision,
     action: 'wait',
-    why: `${reason}. To let pgcm copy the data of the primary, run: ${command}`,
+    why: `${reason}. To let pgcm take a base backup of the primary, run: ${command}`,
   };
 }
 

@@ -4,7 +4,7 @@ export const toolsInstead = {
   reload: 'With Pacemaker, run on each node: SELECT pg_reload_conf()',
   restart:
     'With Pacemaker, restart a standby with `crm_resource --restart --resource RESOURCE --node NODE`, and move the primary with `pgcm failover`',
-  rebuild: 'With Pacemaker, see docs/pacemaker.md on how to copy the data to a node',
+  rebuild: 'With Pacemaker, see docs/pacemaker.md on how to give a node a new base backup',
   import: 'With Pacemaker, use pg_dump, or set up logical replication yourself',
   upgrade: 'With Pacemaker, stop the resource, and run pg_upgrade yourself',
   backup: 'With Pacemaker, set up pgBackRest yourself, and see docs/archive.md',

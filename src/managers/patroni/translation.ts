@@ -64,10 +64,10 @@ const COVERED = new Set([
   ].map((key) => `postgresql.${key}`),
 ]);
 
-const OWN_COPIES = 'pgcm copies a member with pg_basebackup, or from its own backups';
+const OWN_COPIES = 'pgcm creates a standby with pg_basebackup, or from its own backups';
 
 const ADVICE: Readonly<Record<string, string>> = {
-  watchdog: 'pgcm uses none. An old primary acknowledges no commit once a standby has taken over',
+  watchdog: 'pgcm uses none. An old primary acknowledges no commit once a standby has been promoted',
   slots:
     'pgcm neither creates nor advances these slots, and their copies on the standbys hold back WAL and VACUUM. Drop those copies, and see docs/logical-replication.md',
   'postgresql.callbacks': 'pgcm runs none of these programs. To act on a new primary, see docs/outputs.md',
@@ -238,7 +238,7 @@ function obstaclesIn(
     ),
     ...when(
       programs !== '' && !/^\/usr\/lib\/postgresql\/\d+\/bin\/?$/.test(programs),
-      `postgresql.bin_dir is ${programs}, but pgcm runs the programs of Debian's packages`,
+      `postgresql.bin_dir is ${programs}, but pgcm runs the binaries of Debian's packages`,
     ),
     ...when(
       superuser !== '' && superuser !== 'postgres',

@@ -109,7 +109,7 @@ async function ownData(
     default:
       throw refused(
         `PostgreSQL in ${dataDirectory} is not running (${state.kind}). To take over its database, start it first. ` +
-          'To create a new database, choose an empty folder as postgres-data-dir',
+          'To create a new database, choose an empty directory as postgres-data-dir',
       );
   }
 }

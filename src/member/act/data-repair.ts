@@ -157,7 +157,7 @@ export class DataRepair {
       log.warn(
         events.nativeCopy,
         { primary, error: describeError(error) },
-        `the backup could not be restored. So pgcm copies the data of ${primary}`,
+        `pgcm takes a base backup of ${primary}, because the restore failed`,
       );
       return false;
     }
@@ -266,7 +266,7 @@ export class DataRepair {
       );
     } catch (error) {
       if (!hasCode(error, 'refused') || !allowed.copy) throw error;
-      const text = `pg_rewind has failed. So pgcm copies all data of ${primary}`;
+      const text = `pgcm copies all data of ${primary}, because pg_rewind failed`;
       log.warn(events.nativeRepaired, { primary, error: describeError(error) }, text);
       await this.#copy(permit, primary, stopped, signal);
     }
@@ -300,7 +300,7 @@ export class DataRepair {
       if (copied < total) this.#onProgress('copying the data', { done: copied, total, files });
       else this.#onProgress('syncing the files');
     };
-    this.#onProgress('preparing the copy');
+    this.#onProgress('preparing the base backup');
     try {
       await this.#transfer(signal, (on) =>
         server.copy(upstreamOf(shared, primary), onProgress, on, permit, discards, this.#onDrop),
@@ -318,10 +318,10 @@ export class DataRepair {
     }
     await this.#options.observer.commits.forget(shared.trusted);
     this.#attempts.forget();
-    log.info(events.nativeCopy, { primary }, `the copy of the data of ${primary} is complete`);
+    log.info(events.nativeCopy, { primary }, `the base backup of ${primary} is complete`);
     chronicle?.note(
       'repair',
-      `${member} has copied the data of ${primary}${because(permit, local)}`,
+      `${member} has taken a base backup of ${primary}${because(permit, local)}`,
       monotonic() - began,
     );
   }

@@ -236,7 +236,7 @@ export class Orders {
     this.#checkpoint.start(
       (signal) =>
         server.checkpoint(signal).catch((error: unknown) => {
-          const text = 'the checkpoint has failed, and the restart goes on without it';
+          const text = 'the checkpoint failed, and the restart goes on without it';
           if (!signal.aborted) log.warn(events.nativeError, { error: describeError(error) }, text);
         }),
       (_, wasAborted) => {

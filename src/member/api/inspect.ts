@@ -109,7 +109,7 @@ export async function inspectNode(
     find("this node's name", (on) => manager.localName(on)),
     find('the proxy of this node', (on) => bouncers.proxyId(on)),
     find('the cluster manager', (on) => manager.inspect(on)),
-    postgres && find('PostgreSQL', (on) => postgres.inspect(on)),
+    postgres && find('the database server', (on) => postgres.inspect(on)),
     Promise.all(bouncers.all.map((bouncer) => inspectBouncer(bouncer, held, INSPECTION_TIMEOUT, signal))),
     doctor?.checkup(signal),
   ]);

@@ -229,7 +229,7 @@ export const decisions = [
     name: 'ordered-repair',
     when: { order: 'rebuild', record: 'good', primary: 'works', local: ['stopped', 'empty', 'unfinished'] },
     action: 'rebuild',
-    why: 'an administrator has ordered a new copy of the data',
+    why: 'an administrator has ordered a new base backup',
   },
   {
     name: 'resume',
@@ -265,13 +265,13 @@ export const decisions = [
     name: 'draining-primary',
     when: { local: 'stopping', draining: 'primary' },
     action: 'restart',
-    why: 'a smart shutdown has refused all logins for hang-timeout, so pgcm ends the sessions that it waits for',
+    why: 'a smart shutdown has refused all logins for hang-timeout, so pgcm terminates the sessions that it waits for',
   },
   {
     name: 'draining-standby',
     when: { local: 'stopping', draining: 'standby', primary: 'lost' },
     action: 'restart',
-    why: 'the primary is lost, and this standby cannot take over while its smart shutdown waits for clients',
+    why: 'the primary is lost, and this standby cannot be promoted while its smart shutdown waits for clients',
   },
   {
     name: 'requested-away',
@@ -290,7 +290,7 @@ export const decisions = [
     name: 'giving-up',
     when: { local: 'primary', isConfirmed: true, cannotServe: true },
     action: 'wait',
-    why: 'this primary cannot serve. It reports itself as lost, so that a standby takes over',
+    why: 'this primary cannot serve. It reports itself as lost, so that a standby is promoted',
   },
   {
     name: 'primary',
@@ -308,7 +308,7 @@ export const decisions = [
     name: 'ordered-discard',
     when: { keepsCommits: true, order: 'rebuild', primary: 'works' },
     action: 'rebuild',
-    why: 'an administrator has ordered a new copy of the data',
+    why: 'an administrator has ordered a new base backup',
   },
   {
     name: 'kept-commits',
@@ -326,7 +326,7 @@ export const decisions = [
     name: 'no-source',
     when: { local: ['empty', 'unfinished'] },
     action: 'wait',
-    why: 'this member has no usable data, and there is no primary to copy from',
+    why: 'this member has no usable data, and there is no primary for a base backup',
   },
   {
     name: 'uncompared',
@@ -375,7 +375,7 @@ export const decisions = [
     name: 'backlog',
     when: { isPromotable: true, primary: 'lost', hasBacklog: true },
     action: 'wait',
-    why: 'the primary is lost. This member takes over when it has replayed its WAL',
+    why: 'the primary is lost. This member is promoted when it has replayed its WAL',
   },
   {
     name: 'lost',
@@ -405,7 +405,7 @@ export const decisions = [
     name: 'ordered-rebuild',
     when: { order: 'rebuild', primary: 'works' },
     action: 'rebuild',
-    why: 'an administrator has ordered a new copy of the data',
+    why: 'an administrator has ordered a new base backup',
   },
   {
     name: 'starting',

@@ -72,7 +72,7 @@ export class ReplayRelease {
 
   async #attempt(conflicts: ReplayConflicts, primary: Upstream, signal: AbortSignal): Promise<void> {
     const { member, log } = this.#options;
-    const text = `pgcm could not check or end the queries that may keep ${member} from following ${primary.name}. Run: pgcm status`;
+    const text = `pgcm could not check or terminate the queries that may keep ${member} from following ${primary.name}. Run: pgcm status`;
     const error = await this.#problems.attempt(
       'look',
       () => this.#look(conflicts, primary, signal),
@@ -100,7 +100,7 @@ export class ReplayRelease {
     this.#options.log.warn(
       events.blockersTerminated,
       { primary: primary.name, backends: ended.map(({ pid, user }) => `${pid} (${user})`).join(' ') },
-      `commits on ${primary.name} wait for this standby, and a query blocked its replay. So pgcm has ended ${describeTransactions(ended, MOST_LOGGED)}`,
+      `pgcm terminated ${describeTransactions(ended, MOST_LOGGED)}, because commits on ${primary.name} wait for this standby, and a query blocked its replay`,
     );
   }
 

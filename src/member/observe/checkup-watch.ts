@@ -191,7 +191,7 @@ export function checkupMetrics({ checkups }: Source): readonly Metric[] {
     gaugeBy(
       'queue',
       'pgcm_archive_failing',
-      'Whether the last attempt to archive a WAL file has failed.',
+      'Whether the last attempt to archive a WAL file failed.',
       () => queues().map(([name, queue]) => [name, queue && queue.error !== undefined]),
     ),
     gaugeBy(
@@ -228,7 +228,7 @@ export function checkupMetrics({ checkups }: Source): readonly Metric[] {
     ),
     gauge(
       'pgcm_member_unfit',
-      'Whether this member reports that it could not take over. Only if pgcm runs PostgreSQL.',
+      'Whether this member reports that it could not be promoted. Only if pgcm runs PostgreSQL.',
       () => ofReport(({ unfit }) => unfit !== undefined),
     ),
     gauge(

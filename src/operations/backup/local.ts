@@ -109,7 +109,7 @@ export class LocalBackups {
     if (!location.startsWith('/')) return this.#tool.whyNoOwnFiles(signal);
     const { bavail, bsize } = await this.#read(location, (path) => statfs(path), signal);
     if (bavail * bsize >= 2 * (backups.findLast(({ isFull }) => isFull)?.storedSize ?? 0)) return '';
-    return `${location} has only ${roundedSize(bavail * bsize)} free, which is less than two full backups. It needs more room, or a lower retention (pgcm backup setup --keep-backups)`;
+    return `${location} has only ${roundedSize(bavail * bsize)} free, which is less than two full backups. It needs more disk space, or a lower retention (pgcm backup setup --keep-backups)`;
   }
 
   /** False for a moment after a promotion, and until the restart that turns archive_mode on. */

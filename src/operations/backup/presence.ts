@@ -121,7 +121,7 @@ export class Presence implements Service {
       if (!this.#problems.isNew('strangers', name)) continue;
       const text =
         `another cluster writes to the repository ${known()?.spec?.backup?.location ?? ''}, so a restore may get its data. ` +
-        'Stop that cluster, and give this one a new repository: pgcm backup setup FOLDER';
+        'Stop that cluster, and give this one a new repository: pgcm backup setup DIRECTORY';
       log.warn(events.backupError, { file: name }, text);
     }
   }

@@ -55,7 +55,7 @@ export class RepositoryProbe {
     if (formerSystems.includes(database.system)) return 'former';
     throw new PgcmError(
       'refused',
-      'the repository has the backups of another cluster. Choose another folder or path',
+      'the repository has the backups of another cluster. Choose another directory or path',
     );
   }
 
@@ -71,7 +71,7 @@ export class RepositoryProbe {
     if (isClone && owner !== 'nobody' && (await tool.place()) !== (await new PgBackRest(options).place()))
       throw new PgcmError(
         'refused',
-        'this cluster is a clone, and the backups there may be those of its source. Choose an empty folder or path',
+        'this cluster is a clone, and the backups there may be those of its source. Choose an empty directory or path',
       );
     const commands = await Promise.all(
       ['archive_command', 'archive_library'].map((name) => configuredValue(options, name, signal)),

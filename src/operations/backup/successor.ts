@@ -70,7 +70,7 @@ export async function requireNoSuccessor(
   if (successor?.system !== own.system || successor.timeline <= own.timeline) return;
   throw new PgcmError(
     'conflict',
-    `${successor.member} took over from this cluster at ${successor.at}, so this cluster makes no backups. ` +
+    `${successor.member} replaced this cluster at ${successor.at}, so this cluster makes no backups. ` +
       'Keep its clients away, and run: pgcm backup off. If this cluster is to stay, run instead: pgcm backup setup NEW_LOCATION',
   );
 }

@@ -68,7 +68,7 @@ export async function requireReady(
   if (host?.port !== undefined && (await listens(parseAddress('127.0.0.1'), host.port, 2_000, signal)))
     throw new PgcmError(
       'refused',
-      `${options.member} cannot take over, because another server uses the port ${host.port}. Stop it for good, or repeat pgcm init --follow with --postgres-port`,
+      `${options.member} cannot become a cluster, because another server uses the port ${host.port}. Stop it for good, or repeat pgcm init --follow with --postgres-port`,
     );
   // Such a file is the administrator's, who can write it after the takeover.
   if (options.configFile !== '') return;
@@ -87,7 +87,7 @@ export async function requireReady(
 const refusal = ({ options, server }: FollowerData, why: string): PgcmError =>
   new PgcmError(
     'refused',
-    `${options.member} cannot take over, because PostgreSQL would not work here with the source's settings: ${why}. ` +
+    `${options.member} cannot become a cluster, because PostgreSQL would not work here with the source's settings: ${why}. ` +
       `Add what this host lacks, or override the setting at the end of ${join(server.data, SAVED_SETTINGS)}`,
   );
 

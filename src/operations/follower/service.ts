@@ -96,7 +96,7 @@ export class FollowerService {
     if (await this.#data.isPromoted(signal))
       throw new PgcmError(
         'conflict',
-        'a takeover was interrupted. To finish it, run: pgcm init --from-backup KIT',
+        'a promotion was interrupted. To finish it, run: pgcm init --from-backup KIT',
       );
     await this.#standby.keepRunning(signal);
     seen.problems.push(...this.#standby.warnings.map(uncoded));

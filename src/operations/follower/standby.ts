@@ -112,7 +112,7 @@ export class FollowerStandby {
     const [row = {}] = await server.query(PROGRESS, signal).catch(async (error: unknown) => {
       const what = server.runs
         ? `does not answer: ${describeError(error)}`
-        : `has ended: ${await server.failure()}`;
+        : `exited: ${await server.failure()}`;
       throw new PgcmError('unavailable', `PostgreSQL ${what}. See ${server.logFile}`);
     });
     const committed = row['committed'];
@@ -138,7 +138,7 @@ export class FollowerStandby {
         .failures.filter(({ why }) => !leftovers.includes(why))
         .map(
           ({ about, why }) =>
-            `after a takeover, queries in the database ${about} would fail: ${why}. Install that on ${options.member}`,
+            `after a promotion, queries in the database ${about} would fail: ${why}. Install that on ${options.member}`,
         );
     });
   }

@@ -56,7 +56,7 @@ export class FollowerTakeover {
       new PgcmError('refused', `${options.member} is a follower, ${why}`);
     if (source.isClone === true || !['end', 'time'].includes(source.target.kind))
       throw refusal(
-        `which takes over with all WAL, with --to TIME, or with --to ${AS_REPLAYED}. For a clone or another target, use another host`,
+        `which becomes a cluster with all WAL, with --to TIME, or with --to ${AS_REPLAYED}. For a clone or another target, use another host`,
       );
     if (data.record.dataDirectory !== options.dataDirectory)
       throw refusal(
@@ -194,7 +194,7 @@ export class FollowerTakeover {
     if (!isReady)
       throw new PgcmError(
         'unavailable',
-        `the replay has failed on ${data.options.member}: ${await server.failure()}. Remove the cause, and run the command again`,
+        `the replay failed on ${data.options.member}: ${await server.failure()}. Remove the cause, and run the command again`,
       );
     return { settings: { ...needed.settings, shared_preload_libraries: libraries }, warnings };
   }

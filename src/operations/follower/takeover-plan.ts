@@ -11,7 +11,7 @@ import { COPY_ANEW, routeOfSource, SourceArchive } from './source-archive.js';
 import { AS_REPLAYED, describeTarget } from '../../domain/backup/restore-target.js';
 import { PgBackRestError } from '../../adapters/pgbackrest/errors.js';
 
-export const TAKE_AS_IT_IS = `To take over with what this host has, add: --to ${AS_REPLAYED}`;
+export const TAKE_AS_IT_IS = `To promote it with what this host has, add: --to ${AS_REPLAYED}`;
 
 const lacksWal = (why: string): PgcmError =>
   new PgcmError(
@@ -88,7 +88,7 @@ export async function planTakeover(
   const next = archive.segmentAfter(last);
   if (!isPromoted && stop?.leftOut === undefined && (await archive.isGap(next, signal)))
     throw lacksWal(
-      `the archive has a gap at ${next}${await data.earlier.advice()}. To replay all before it, run this command with --follow --delay 0, and wait until its position stands still`,
+      `the archive has a gap at ${next}${await data.earlier.advice()}. To replay all before it, run this command with --follow --delay 0, and wait until its LSN stands still`,
     );
   return {
     last: isPromoted ? undefined : last,
@@ -134,7 +134,7 @@ async function stopAt(
   const refusal = (why: string): PgcmError =>
     new PgcmError(
       'refused',
-      `${data.options.member} cannot take over at ${describeTarget(target)}, because ${why}. Choose a later time, or --to ${AS_REPLAYED}. For this time, run the command on a host that is no follower`,
+      `${data.options.member} cannot become a cluster at ${describeTarget(target)}, because ${why}. Choose a later time, or --to ${AS_REPLAYED}. For this time, run the command on a host that is no follower`,
     );
   const first = stop.leftOut?.first;
   if (first !== undefined && first.position < position)

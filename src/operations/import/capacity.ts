@@ -151,9 +151,9 @@ export async function checkServers(
     ...(await wayBackObstacles(task, databases)),
     theirs.sends >= slots &&
       free < wanted &&
-      `the source has few free slots, so tables are copied ${free} at a time instead of ${wanted}. For a faster copy, raise ${SENDERS} there by ${count + wanted - theirs.sendsNow}`,
+      `the source has few free slots, so tables are copied ${free} at a time instead of ${wanted}. For a faster import, raise ${SENDERS} there by ${count + wanted - theirs.sendsNow}`,
     !theirs.canSignal && {
-      text: `a switch can end only the sessions of roles that ${user} is a member of. For the others, run: GRANT pg_signal_backend TO ${user}`,
+      text: `a switch can terminate only the sessions of roles that ${user} is a member of. For the others, run: GRANT pg_signal_backend TO ${user}`,
       statements: [`GRANT pg_signal_backend TO ${user}`],
     },
     theirs.waitsForAny &&

@@ -64,14 +64,14 @@ export async function checkDatabase(
   if (present === 'empty') notes.push({ text: "the cluster's empty database of this name is replaced" });
   if (!hasBegun && (await publicationsOn(source, name)).length > 0)
     obstacles.push({
-      text: `the source has the publications ${OWN}* of another import. End that import, or drop its publications and its slot`,
+      text: `the source has the publications ${OWN}* of another import. Finish or cancel that import, or drop its publications and its slot`,
     });
   const types = await renumberedTypes(source, name);
   if (types.length > 0) notes.push({ text: typesWarning(types) });
   if (isTaken || lacking.length > 0 || unaccepted.length > 0)
     return {
       obstacles,
-      notes: [...notes, { text: 'the schema is not rehearsed yet, so the next check may find more' }],
+      notes: [...notes, { text: 'the schema has had no trial run yet, so the next check may find more' }],
     };
 
   const rehearsed = await rehearse(task, name);

@@ -41,8 +41,8 @@ const NEW_ROLES: Milliseconds = 6_000;
 const PROXIES_LIMIT: Milliseconds = 30_000;
 
 const CHANGES = [
-  `On the source, the copy adds to each database: a replication slot, and publications whose names begin with ${OWN}. While it runs, it takes more slots, and lifts the timeouts of its own role`,
-  `On the source, a switch adds the subscription ${OWN}, revokes CONNECT on each database, makes it read-only, and ends its sessions`,
+  `On the source, the import adds to each database: a replication slot, and publications whose names begin with ${OWN}. While it runs, it takes more slots, and lifts the timeouts of its own role`,
+  `On the source, a switch adds the subscription ${OWN}, revokes CONNECT on each database, makes it read-only, and terminates its sessions`,
 ];
 
 /** `pgcm import check` and `pgcm import copy`. Another copy keeps the tables that have arrived, unless they have changed. */

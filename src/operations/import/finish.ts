@@ -35,7 +35,7 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
   await say(
     silence === '' ? `On the source, pgcm drops ${own}` : `If the source returns, drop there ${own}`,
     ...(dropsCopies
-      ? ['In the cluster, pgcm drops the copies that admit no client, and keeps the roles']
+      ? ['In the cluster, pgcm drops the imported databases that admit no client, and keeps the roles']
       : []),
   );
   if (operation.isDryRun) return ['done', `the clients would stay on ${task[state.side].title}`];
@@ -93,7 +93,7 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
       `The source stays closed to the applications. To open it, run in its database ${state.databases.some((one) => sourceNameOf(one) === 'postgres') ? 'template1' : 'postgres'}: ${state.databases.map(openingOf).join('; ')}`,
     state.side === 'source' &&
       !dropsCopies &&
-      'The cluster keeps its copies, closed. They may lack rows, and their sequences are behind',
+      'The cluster keeps its imported databases, closed. They may lack rows, and their sequences are behind',
     isRouted &&
       'pgcm still sends clients to the source. When they connect to it directly again, run: pgcm import detach',
   ];

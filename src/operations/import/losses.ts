@@ -42,7 +42,7 @@ export async function carryOrName(
   }
   if (possible.length > 0)
     await say(
-      `the cluster ${operation.isDryRun ? 'would take' : 'takes'} over the rights of the source in ${database}, where ${some(possible.map(describeRight))}`,
+      `the cluster ${operation.isDryRun ? 'would adopt' : 'adopts'} the privileges of the source in ${database}, where ${some(possible.map(describeRight))}`,
     );
   const mappings = await source.list(database, HIDDEN_MAPPINGS);
   return [
@@ -79,7 +79,7 @@ export async function changedPasswords(
     const salt = await saltOnSource(access.source, source.nameOf(first), name);
     if (salt !== undefined && !role.hash.includes(`:${salt}$`))
       changed.push(
-        `the role ${name} has another password on the source than in the cluster, or none, so the old one would work again. Repeat the copy with the new one, or run in the cluster: ALTER ROLE ${ident(name)} PASSWORD NULL`,
+        `the role ${name} has another password on the source than in the cluster, or none, so the old one would work again. Repeat pgcm import copy with the new one, or run in the cluster: ALTER ROLE ${ident(name)} PASSWORD NULL`,
       );
   }
   return changed;

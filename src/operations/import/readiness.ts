@@ -59,7 +59,7 @@ export class Readiness {
       const roles = await untouchableIn(from, database);
       if (roles.length > 0)
         problems.push(
-          `database ${database}: ${from.login.user} may not end the sessions of ${some(roles)} on ${from.title}. Close them`,
+          `database ${database}: ${from.login.user} may not terminate the sessions of ${some(roles)} on ${from.title}. Close them`,
         );
       const types = await renumberedTypes(from, database);
       if (types.length > 0 && !operation.acceptsNewTypes)

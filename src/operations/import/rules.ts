@@ -166,13 +166,13 @@ export const NOTE_RULES: readonly SourceRule[] = [
         LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
       WHERE c.oid IN (SELECT coalesce(pg_partition_root(oid)::oid, oid) FROM ${READ_TABLES} r)
         AND (atttypid IN ${SERVER_TYPES} OR coalesce(pg_get_expr(adbin, adrelid), typdefault) ~ ${SERVER_CALLS}) ORDER BY 1`,
-    text: 'these columns store transaction ids, WAL positions, OIDs or row addresses that belong to the source',
+    text: 'these columns store transaction ids, LSNs, OIDs or row addresses that belong to the source',
     remedy: OTHER_NUMBERS,
   },
   {
     sql: `SELECT oid::regprocedure::text AS name FROM ${FUNCTIONS} p
       WHERE coalesce(pg_get_function_sqlbody(oid), prosrc) ~* ${SERVER_CALLS} ORDER BY 1`,
-    text: 'these functions may store transaction ids or WAL positions that belong to the source',
+    text: 'these functions may store transaction ids or LSNs that belong to the source',
     remedy: OTHER_NUMBERS,
   },
   {

@@ -155,7 +155,7 @@ function changesOnSource(
     ? ''
     : `adds the subscription ${OWN} (as a superuser, with the role ${WORKER} and an event trigger), gives its owner the applications' settings, `;
   return [
-    `On the source, the switch ${adds}ends all sessions in these databases, makes them read-only, admits only its own role, and drops its slots`,
+    `On the source, the switch ${adds}terminates all sessions in these databases, makes them read-only, admits only its own role, and drops its slots`,
     ...databases.map((database) => `This would open ${database.name} again: ${openingOf(database)}`),
   ];
 }

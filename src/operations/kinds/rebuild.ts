@@ -43,7 +43,7 @@ export const rebuild: Planner<'rebuild'> = {
     // A copy may take days, and begins again when its host returns. So this wait has no limit.
     if (answerOf(world, spared) === undefined) return wait(until('until-copied', spared));
     return (
-      endIfFailed(world, 'stopped') ?? step(world, 'start', `the copy is complete, and ${spared} starts`)
+      endIfFailed(world, 'stopped') ?? step(world, 'start', `the new data is complete, and ${spared} starts`)
     );
   },
 

@@ -85,6 +85,6 @@ function afterPromotion(world: WorldOf<'restart'>): Next {
   const cause = operation.failure === '' ? '' : ` (${operation.failure})`;
   return end(
     'stopped',
-    `${operation.from} has failed during its restart${cause}, and ${lastPrimary} was promoted. That loses as much as a switchover: ${lossesOf(world)}. See: pgcm history`,
+    `${operation.from} failed during its restart${cause}, and ${lastPrimary} was promoted. That loses as much as a switchover: ${lossesOf(world)}. See: pgcm history`,
   );
 }

@@ -58,7 +58,7 @@ export const restart: Planner<'restart'> = {
     if (unsafe !== undefined) return unsafe;
     if (todo.includes(primary) && isAlone(world) && !isFirst && !world.operation.isForced) {
       const advice = `See: pgcm status. To restart ${primary} in place, add --force. ${ALONE_EFFECT}`;
-      return end('refused', `no standby can take over from ${primary}. ${advice}`);
+      return end('refused', `no standby can be promoted to replace ${primary}. ${advice}`);
     }
     if (todo.includes(primary) && !isAlone(world) && !isFirst) {
       // Nothing that this operation does brings back a member that is left out.
@@ -265,7 +265,7 @@ function untilRehearsed(world: WorldOf<'restart'>, member: string): Next | undef
   if (operation.failure === '') return undefined;
   return end(
     'stopped',
-    `${member} runs again, but could not take over: ${operation.failure}. pgcm restarts no other member. ` +
+    `${member} runs again, but could not be promoted: ${operation.failure}. pgcm restarts no other member. ` +
       `If the cure needs a restart, run: pgcm restart ${member}`,
   );
 }

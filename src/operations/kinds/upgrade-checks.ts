@@ -61,7 +61,7 @@ export const checks: Pick<Planner<'upgrade'>, 'begin' | 'survey' | 'rehearse' | 
     const obstacles = [...trial.problems, ...foundByMembers(world)];
     const next =
       answerOf(world, operation.from)?.upgrade?.canRehearse === true
-        ? step(world, 'rehearse', `rehearsing on ${operation.from}, with a copy of the schema`, {
+        ? step(world, 'rehearse', `doing a trial run on ${operation.from}, with a copy of the schema`, {
             orders: orders(world, 'rehearse', [operation.from]),
           })
         : step(world, 'decide', '');
@@ -73,7 +73,7 @@ export const checks: Pick<Planner<'upgrade'>, 'begin' | 'survey' | 'rehearse' | 
     const { from } = world.operation;
     if (world.primary !== from) return end('refused', 'the primary has changed. Try again');
     const answer = answerOf(world, from);
-    if (answer === undefined) return wait('the rehearsal has ended');
+    if (answer === undefined) return wait('the trial run has ended');
     const { predicted = 0 } = answer.upgrade ?? {};
     const { limit } = planOf(world);
     const advice = `--max-pause ${Math.ceil((1.5 * predicted) / 1_000)}s`;
@@ -93,7 +93,7 @@ export const checks: Pick<Planner<'upgrade'>, 'begin' | 'survey' | 'rehearse' | 
       spared === ''
         ? 'No member can keep the old version, so afterwards only a backup leads back'
         : `${spared} keeps the old version as a reserve`;
-    const text = `the rehearsal for PostgreSQL ${version} has passed. Clients wait about ${formatSeconds(predicted)}. ${reserve}`;
+    const text = `the trial run for PostgreSQL ${version} has passed. Clients wait about ${formatSeconds(predicted)}. ${reserve}`;
     return world.operation.isDryRun
       ? end('done', text)
       : step(world, 'stage', text, { orders: orders(world, 'stage', members) });

@@ -124,7 +124,7 @@ export const endings: Pick<Planner<'upgrade'>, 'vouch' | 'return' | 'copy' | 're
   vouch(world) {
     const { reserve = '', from = 0 } = world.spec.upgraded ?? {};
     if (answers(world).length < world.operation.orders.length)
-      return waitAtMost(world, LIMIT, `${reserve} has checked its data, and the others their room`);
+      return waitAtMost(world, LIMIT, `${reserve} has checked its data, and the others their disk space`);
     if (problems(world) !== '') return end('refused', problems(world));
     if (world.operation.isDryRun)
       return end(
@@ -146,7 +146,7 @@ export const endings: Pick<Planner<'upgrade'>, 'vouch' | 'return' | 'copy' | 're
     return step(
       world,
       'copy',
-      `${primary} is the primary, and clients can work again. The other members copy its data`,
+      `${primary} is the primary, and clients can work again. The other members take a base backup`,
     );
   },
 

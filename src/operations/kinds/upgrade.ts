@@ -87,7 +87,7 @@ export const upgrade: Planner<'upgrade'> = {
     if (!isUnused || !(haveFailed || stoodStill(world) > START_LIMIT))
       return waitAtMost(world, LONG, `PostgreSQL ${spec.upgraded.to} has started`);
     const why = reportOf(world, operation.from)?.problem?.text ?? 'it took too long';
-    const failure = `PostgreSQL ${spec.upgraded.to} did not start: ${why}. The other members copy the data of ${spec.upgraded.reserve}. Afterwards, run: pgcm upgrade --finish`;
+    const failure = `PostgreSQL ${spec.upgraded.to} did not start: ${why}. The other members take a base backup of ${spec.upgraded.reserve}. Afterwards, run: pgcm upgrade --finish`;
     return returnToReserve(world, 'undo', { failure, orders: orders(world, 'confirm', world.members) });
   },
 
@@ -126,7 +126,7 @@ export const upgrade: Planner<'upgrade'> = {
     const next = [
       `the cluster runs PostgreSQL ${to}`,
       ...(operation.failure === '' ? [] : [`But the pause has not ended in order: ${operation.failure}`]),
-      ...(answer.problem === '' ? [] : [`But ANALYZE has failed, so run it yourself: ${answer.problem}`]),
+      ...(answer.problem === '' ? [] : [`But ANALYZE failed, so run it yourself: ${answer.problem}`]),
       ...(spec.backup?.isOn === true
         ? ['A new full backup begins. Save the recovery kit again: pgcm backup kit']
         : []),

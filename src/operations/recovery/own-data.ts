@@ -72,9 +72,9 @@ async function endOfWal(options: ServerOptions, signal: AbortSignal): Promise<re
   if ((await upgradeMark(options)) === 'converting')
     throw unusable('a major upgrade was converting its data');
   if ((await unfinishedWork(options)) !== undefined)
-    throw unusable('a copy or a repair of its data is unfinished');
+    throw unusable('a base backup or a repair of its data is unfinished');
   const wal = await WalFiles.open(options, signal);
-  if (wal.control.isIncomplete) throw unusable('its copy of the data is not yet consistent');
+  if (wal.control.isIncomplete) throw unusable('its data is not yet consistent');
   const last = await lastReplayedRecord(options, wal, signal);
   if (last === undefined) throw unusable('pgcm cannot read its WAL');
   return [wal, last];

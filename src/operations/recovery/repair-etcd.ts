@@ -88,7 +88,7 @@ export async function repairSteps(etcd: Etcd, given: Given, configured: string):
         },
       },
     stale.length > 0 && {
-      what: 'end the alarm CORRUPT',
+      what: 'clear the alarm CORRUPT',
       run: async () => {
         for (const alarm of stale) await disarm(etcd, alarm, signal);
       },

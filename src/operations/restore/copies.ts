@@ -38,7 +38,7 @@ export async function requireUsable(folder: string, member: string): Promise<voi
   const refusal = (why: string): PgcmError => new PgcmError('refused', `${folder} on ${member} ${why}`);
   const entries = await ifExists(readdir(folder)).catch((error: unknown) => {
     throw refusal(
-      `cannot be used: ${describeError(error)}. Choose a folder that PostgreSQL's user can reach, such as one in /var/tmp`,
+      `cannot be used: ${describeError(error)}. Choose a directory that PostgreSQL's user can reach, such as one in /var/tmp`,
     );
   });
   if ((entries ?? []).every((name) => name === 'lost+found') || entries?.includes(UNFINISHED) === true)
@@ -49,7 +49,7 @@ export async function requireUsable(folder: string, member: string): Promise<voi
       ? ', or start its server again by leaving out --to'
       : '';
   throw refusal(
-    `${postmaster === undefined ? 'is not empty' : 'has a running server'}. Choose a new or empty folder${again}`,
+    `${postmaster === undefined ? 'is not empty' : 'has a running server'}. Choose a new or empty directory${again}`,
   );
 }
 
@@ -90,7 +90,7 @@ export async function requireApart(options: ServerOptions, folder: string): Prom
   if (taken !== undefined)
     throw new PgcmError(
       'refused',
-      `cannot restore into ${folder}, because ${options.member} uses ${taken} for its data. Choose a folder elsewhere`,
+      `cannot restore into ${folder}, because ${options.member} uses ${taken} for its data. Choose a directory elsewhere`,
     );
 }
 
@@ -119,7 +119,7 @@ export async function startCopy(copy: Copy, signal: AbortSignal): Promise<Starte
     await makeFolder(folder);
     await writeFile(join(folder, UNFINISHED), '');
   } catch (error) {
-    const why = `${describeError(error)}. Choose a folder in which PostgreSQL's user may write`;
+    const why = `${describeError(error)}. Choose a directory in which PostgreSQL's user may write`;
     throw new PgcmError('refused', `cannot restore into ${folder} on ${options.member}: ${why}`);
   }
   const recovered = await room.watching(signal, (on) =>

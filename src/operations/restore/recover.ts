@@ -164,7 +164,7 @@ async function recoverFrom(
     if (!hasLogged(log, 'target-missed'))
       throw new PgcmError(
         'unavailable',
-        `the replay of the backup ${backup.label} has failed on ${options.member}: ${await server.failure()}`,
+        `the replay of the backup ${backup.label} failed on ${options.member}: ${await server.failure()}`,
       );
     // A restore point may still be before the gap, and follow an older backup.
     if (lastRecord < last && target.kind !== 'point') throw gap('refused', lastRecord, last);

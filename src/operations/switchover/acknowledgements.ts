@@ -74,7 +74,7 @@ function requireNotFailed({ id, pause }: ProxyState, context: SwitchoverContext)
 }
 
 export const WAY_OUT =
-  'wait longer for open transactions (--pause-timeout), or end them (--terminate-blockers)';
+  'wait longer for open transactions (--pause-timeout), or terminate them (--terminate-blockers)';
 
 /** The state of a proxy in etcd may still be its answer to an earlier attempt. */
 function answersAttempt(

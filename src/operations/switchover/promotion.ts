@@ -71,7 +71,7 @@ async function watchOldPrimary(
       .probe(0, PROBE_TIMEOUT, signal)
       .catch(() => undefined);
     if (probe?.takesWrites !== true || probe.timeline <= timeline) continue;
-    const text = `${target} did not take over, and ${primary} has become the primary again. The log of pgcm supervise on ${target} says why`;
+    const text = `${target} was not promoted, and ${primary} has become the primary again. The log of pgcm supervise on ${target} says why`;
     returned.abort(new PgcmError('conflict', text));
     return;
   }

@@ -112,7 +112,7 @@ export class LocalUpgrade {
     const room = new Room('the copy of the reserve', this.#options.member, FOR_HOST);
     const lack = await room.lack(needs);
     if (lack === undefined) return {};
-    throw new PgcmError('refused', `${lack}. With --force, this member stays down until it has room`);
+    throw new PgcmError('refused', `${lack}. With --force, this member stays down until it has disk space`);
   }
 
   /** Settings can change after the upgrade, and the reserve gets them all before it starts. */

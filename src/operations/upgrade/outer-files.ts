@@ -59,7 +59,7 @@ class Reader {
     await access(this.#folder, constants.W_OK).catch(() => {
       throw cannotMove(
         options,
-        `pgcm supervise may not write to ${this.#folder}. Give that folder to its user`,
+        `pgcm supervise may not write to ${this.#folder}. Give that directory to its user`,
       );
     });
     const rules: (readonly [from: string, name: string])[] = [];

@@ -84,7 +84,7 @@ async function placeObstacles(tools: Tools, version: number): Promise<readonly s
   const release = isFixed ? undefined : await ask().catch(() => undefined);
   return [
     isFixed &&
-      `postgres-bin-dir names the programs of one version. Write ${VERSION_PLACEHOLDER} instead of the version, and restart pgcm supervise`,
+      `postgres-bin-dir names the binaries of one version. Write ${VERSION_PLACEHOLDER} instead of the version, and restart pgcm supervise`,
     !isFixed &&
       release === undefined &&
       `PostgreSQL ${version} is not installed. Run there: apt install postgresql-${version}. ${IF_APT_LACKS_POSTGRES}`,

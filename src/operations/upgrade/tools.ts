@@ -52,7 +52,7 @@ export class Tools {
   /** Gives `work` tools that can write only to the rehearsal's folder, and cannot fill its disk. Then deletes the folder. */
   async rehearsing<T>(work: (tools: Tools) => Promise<T>): Promise<T> {
     const { rehearsal } = this.folders;
-    const room = new Room('the rehearsal', this.options.member, FOR_HOST);
+    const room = new Room('the trial run', this.options.member, FOR_HOST);
     await requireSandbox(this.options, this.signal);
     await room.require([[rehearsal, 0]]);
     try {
@@ -127,7 +127,7 @@ export class Tools {
 
   async check(program: string, args: readonly string[], input = ''): Promise<void> {
     const result = await this.exec(program, args, input);
-    if (result.status !== 0) throw new PgcmError('refused', `${program} has failed: ${reasonIn(result)}`);
+    if (result.status !== 0) throw new PgcmError('refused', `${program} failed: ${reasonIn(result)}`);
   }
 
   program(version: number, name: string): Promise<string> {

@@ -79,7 +79,7 @@ async function trialProblem(authority: Authority, signal: AbortSignal): Promise<
       signal,
     );
     const problem = await handshakeProblem(issued + authority.cert, key, signal);
-    return problem && `a trial handshake with a certificate of this CA has failed: ${problem.text}`;
+    return problem && `a trial handshake with a certificate of this CA failed: ${problem.text}`;
   } catch (error) {
     if (!(error instanceof PgcmError) || error.code !== 'refused') throw error;
     return `${error.message}. pgcm needs a CA that may sign for servers and clients of any name`;

@@ -123,7 +123,7 @@ export async function replaceAuthority(given: Replacement): Promise<void> {
   if (isDryRun) return;
   await system.run('systemctl', ['restart', 'pgcm-upkeep']);
   say(
-    'Each host begins within 5 minutes, or when you run there: systemctl restart pgcm-upkeep\nIf you end this command, the replacement goes on. To watch it again, repeat the command. To end it in its first step: pgcm cancel replace-ca\n',
+    'Each host begins within 5 minutes, or when you run there: systemctl restart pgcm-upkeep\nIf you interrupt this command, the replacement goes on. To watch it again, repeat the command. To cancel it in its first step: pgcm cancel replace-ca\n',
   );
   await watch(given);
   say(
@@ -206,7 +206,7 @@ async function watch(given: Replacement): Promise<void> {
     if (change === undefined)
       throw new PgcmError('conflict', 'etcd has lost the new CA. Run the command again');
     if (wasCancelled(change))
-      throw new PgcmError('conflict', 'pgcm cancel has ended the replacement, and the cluster keeps its CA');
+      throw new PgcmError('conflict', 'the replacement was cancelled, and the cluster keeps its CA');
     if (change.phase === 'done') return true;
     requireNoneLost(found.lost);
     tell('phase', `  ${PHASES[change.phase]}`);

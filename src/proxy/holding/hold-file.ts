@@ -33,7 +33,7 @@ export function holdFile(path: string, scope: () => PauseScope, log: Log): HoldM
       try {
         writeFileSync(path, hold === undefined ? '' : textOf(hold), { mode: 0o600 });
       } catch (error) {
-        const text = `pgcm cannot write ${path}, so a restart of the proxy would end a hold. Check this folder`;
+        const text = `pgcm cannot write ${path}, so a restart of the proxy would end a hold. Check this directory`;
         log.warn(events.holdFailed, { error: describeError(error) }, text);
       }
     },

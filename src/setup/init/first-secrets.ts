@@ -83,6 +83,6 @@ async function firstSecrets(
   const hint = postgres === undefined && wanted !== undefined ? `. ${IF_APT_LACKS_POSTGRES}` : '';
   throw new PgcmError(
     'refused',
-    `programs are missing on this host. Run: apt install ${missing.join(' ')}${hint}`,
+    `binaries are missing on this host. Run: apt install ${missing.join(' ')}${hint}`,
   );
 }

@@ -25,7 +25,7 @@ export async function requireNoFollower(system: System): Promise<void> {
   if (await isFollower(system))
     throw new PgcmError(
       'refused',
-      'this host is a follower. To take over, run: pgcm init --from-backup KIT. To end the follower, run: pgcm leave',
+      'this host is a follower. To promote it, run: pgcm init --from-backup KIT. To end the follower, run: pgcm leave',
     );
 }
 
@@ -65,7 +65,7 @@ export function followStep(
 /** This comes first, so that a refusal leaves the follower as it was. */
 export function takeoverCheck(given: InitOptions, backup: FromBackup, secrets: ClusterSecrets): Step {
   return {
-    what: 'check that this follower can take over, and that its source is silent',
+    what: 'check that this follower can become a cluster, and that its source is silent',
     run: () => runFollow(given, backup, secrets, ['check', ...backup.flags]),
   };
 }

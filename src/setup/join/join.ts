@@ -161,7 +161,7 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
     {
       what:
         given.takeOver === undefined
-          ? 'copy the data of the primary'
+          ? 'take a base backup of the primary'
           : 'let pgcm run this standby, with the data that it has',
       run: async (report) => {
         const { endpoints, secrets } = joined();

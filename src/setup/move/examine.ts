@@ -148,7 +148,7 @@ export async function requireMovable(
     ),
     ...when(
       existing.isStandby && stored === undefined && !(await streams(given)),
-      `${host.name} does not stream from the primary, so it might need a new copy. Repair it first`,
+      `${host.name} does not stream from the primary, so it might need a new base backup. Repair it first`,
     ),
     ...when(
       move.place !== placeOf(existing),
@@ -215,7 +215,7 @@ export async function describeMove(given: Moving, examined: Examined, move: Move
         ? `No pgcm proxy is registered in ${etcd.name}. If you have one, check the etcd options: it would not follow the primary.`
         : `These proxies keep their clients and their configuration: ${oneLine(proxies.join(', '))}.`,
       'From the pause until a standby has joined, no member replaces a lost primary.',
-      'From the takeover of the primary until then, commits wait for no standby.',
+      'From the move-in of the primary until then, commits wait for no standby.',
       `If the move fails before then, all members go back to ${manager.name}.`,
       ...(listensEverywhere(existing)
         ? []

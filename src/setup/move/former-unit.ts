@@ -39,7 +39,7 @@ export async function stopFormer(system: System, manager: FormerManager, host: M
   const [left] = await processesOf(ownPid, manager.programs);
   if (left !== undefined) {
     const problem = `${manager.name} still runs on ${name} as process ${left.pid}, although ${unit} has stopped`;
-    throw new PgcmError('refused', `${problem}. End that process, and run this command again`);
+    throw new PgcmError('refused', `${problem}. Terminate that process, and run this command again`);
   }
   if (await system.exists(launch.configFile)) {
     // A tool such as Ansible may have put the file back. Both versions are kept.

@@ -218,7 +218,7 @@ function deleteFiles(given: MovingBack): Step {
       if (spooled !== undefined) tell(spooled);
       if (await system.exists(programs))
         tell(
-          `PostgreSQL may still run from the copy of its programs in ${programs}. Delete that folder only after its next restart.`,
+          `PostgreSQL may still run from the copy of its binaries in ${programs}. Delete that directory only after its next restart.`,
         );
       await system.succeeds('gpasswd', ['--delete', 'postgres', 'pgcm']);
       await system.removeFolders([places.tokens, places.proxyState]);

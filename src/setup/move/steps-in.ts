@@ -85,7 +85,7 @@ function release(given: MovingIn): readonly Step[] {
 function firstSettings(given: MovingIn): Step {
   const { store, move, host, signal } = given;
   return {
-    what: "note in etcd that pgcm takes over, with the members' priorities",
+    what: "note the move-in in etcd, with the members' priorities",
     run: async () => {
       // Nobody can promote a member any more, so this answer stays true.
       const isFirstRun = (await readSecrets(given.system)) === undefined;

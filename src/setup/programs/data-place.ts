@@ -75,7 +75,7 @@ export async function requireDataFolder(
   if (volume === undefined) return;
   const [real, own] = [await resolved(dataDirectory), await volumeOf(dataDirectory)];
   const nearest = await nearestExisting(real);
-  if (!(await stat(nearest)).isDirectory()) throw refusal(`${nearest} is not a folder. Move it away`);
+  if (!(await stat(nearest)).isDirectory()) throw refusal(`${nearest} is not a directory. Move it away`);
   if (own === '/' && volume !== '/' && nearest !== real)
     throw refusal(
       `that is on its root disk, and the cluster began with a volume on ${volume}. Mount one. To use the root disk, run: install -d -o postgres ${dataDirectory}`,
@@ -83,13 +83,13 @@ export async function requireDataFolder(
   const above = nearest === real ? dirname(real) : nearest;
   if (!(await system.succeeds('test', ['-x', above], { as: 'postgres' })))
     throw refusal(
-      `the user postgres cannot enter ${above}. To find the closed folder, run: namei -l ${above}`,
+      `the user postgres cannot enter ${above}. To find the closed directory, run: namei -l ${above}`,
     );
   if (!(await system.succeeds('test', ['-w', nearest])))
     throw refusal(`${nearest} is read-only. See: findmnt --target ${nearest}`);
   const names = await namesIn(real);
   if (names.includes('PG_VERSION')) return;
-  const below = `Use a folder in it: --postgres-data-dir ${join(dataDirectory, 'pgcm/data')}`;
+  const below = `Use a directory in it: --postgres-data-dir ${join(dataDirectory, 'pgcm/data')}`;
   if (!(await isEmpty(real)))
     throw refusal(`it has other files. ${command === 'init' ? below : 'Move them away'}`);
   // No standby can be copied from a server that cannot read this folder.

@@ -44,7 +44,7 @@ async function withJoinLock<T>(
     await etcd.repeatableTxn(take, signal);
     return (await etcd.get(key, signal)).kv?.lease === lease.id;
   };
-  const advice = 'Look for a pgcm join that hangs on another host, and end it';
+  const advice = 'Look for a pgcm join that hangs on another host, and terminate it';
   try {
     await insist('waiting for another host to finish joining', 600_000, isOwn, advice, signal);
     return await work();

@@ -115,7 +115,7 @@ export async function waitForCopy(
   };
   // The member itself ends a copy that stands still, and begins another.
   await insist(
-    'waiting for the copy of the data',
+    'waiting for the base backup',
     { gauge: () => said, stall: 24 * 3_600_000 },
     hasEnded,
     SEE_LOG_ADVICE,

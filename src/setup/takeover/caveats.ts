@@ -121,10 +121,10 @@ function restarts({ settings, commandLine, files, place, postgres }: Existing): 
   return [
     ...(tooLow.length === 0
       ? []
-      : [`Two standbys cannot copy this server yet. Run:\n${tooLow.join('\n')}\n${again}`]),
+      : [`Two standbys cannot take a base backup of this server yet. Run:\n${tooLow.join('\n')}\n${again}`]),
     ...(cannotRewind
       ? [
-          'wal_log_hints is off, and the data has no checksums. If this server fails before its next restart, its repair copies the whole database.\n' +
+          'wal_log_hints is off, and the data has no checksums. If this server fails before its next restart, its repair needs a base backup.\n' +
             'pgcm turns wal_log_hints on at that restart. Once a second host has joined, this restarts it without errors for the clients of PgBouncer: pgcm failover',
         ]
       : []),
@@ -165,7 +165,7 @@ function neededElsewhere({ settings, lines, tablespaces, files, place }: Existin
     ),
     ...some(
       tablespaces,
-      (all) => `${before} create these folders for tablespaces on it, empty and owned by postgres: ${all}`,
+      (all) => `${before} create these directories for tablespaces on it, empty and owned by postgres: ${all}`,
     ),
     ...some(
       itemsOf(settings['shared_preload_libraries'] ?? ''),

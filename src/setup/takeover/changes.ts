@@ -111,7 +111,7 @@ function debianChanges(existing: Existing): readonly Change[] {
         [cluster.startFile, 'set "disabled", so that only pgcm starts PostgreSQL'],
         [
           `${cluster.folder}/conf.d`,
-          'let the group postgres read this folder, so that new hosts get its files',
+          'let the group postgres read this directory, so that new hosts get its files',
         ],
         tools,
       ];

@@ -124,7 +124,7 @@ async function dataDirectoryAt(system: System, path: string): Promise<string> {
 async function ask(system: System, running: Postmaster): Promise<z.infer<typeof facts>> {
   if (running.socketDir === undefined) {
     throw refusal(
-      `PostgreSQL on ${hostname()} has no socket in a folder, which pgcm needs. Put /var/run/postgresql first in unix_socket_directories, and restart PostgreSQL`,
+      `PostgreSQL on ${hostname()} has no socket in a directory, which pgcm needs. Put /var/run/postgresql first in unix_socket_directories, and restart PostgreSQL`,
     );
   }
   try {

@@ -67,7 +67,7 @@ export async function readServerChain(
   const problem = await handshakeProblem(chain.join(''), key, signal);
   if (problem !== undefined) {
     const advice = problem.about === 'chain' ? 'Ask your CA for a correct chain' : STRONG_ENOUGH;
-    throw refuse(`a trial handshake has failed: ${problem.text}. ${advice}`);
+    throw refuse(`a trial handshake failed: ${problem.text}. ${advice}`);
   }
   const leftOut = all
     .filter((one) => !chain.some(({ fingerprint256 }) => fingerprint256 === one.fingerprint256))

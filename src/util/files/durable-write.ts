@@ -40,7 +40,7 @@ export async function writeDurably(
     throw error;
   }
   await syncFolder(dirname(path)).catch((cause: unknown) => {
-    const text = `flushing the folder ${dirname(path)} to the disk after a file was replaced: ${describeError(cause)}`;
+    const text = `flushing the directory ${dirname(path)} to the disk after a file was replaced: ${describeError(cause)}`;
     throw new PgcmError('unavailable', text, { cause });
   });
 }

@@ -11,7 +11,7 @@ export function packageFile(...path: readonly string[]): string {
   while (!existsSync(join(folder, 'package.json'))) {
     const parent = dirname(folder);
     if (parent === folder)
-      throw new Error(`pgcm's package.json was not found in any parent folder of ${import.meta.url}`);
+      throw new Error(`pgcm's package.json was not found in any parent directory of ${import.meta.url}`);
     folder = parent;
   }
   return join(folder, ...path);

@@ -29,9 +29,9 @@ export const damageMeanings = {
   'proven-run': { absent: 'The member proves again that it has all its WAL.' },
   slots: { absent: 'pgcm lists the slots of the present members again, and drops no other.' },
   'moved-from': { assumed: 'If the configured postgresql.conf is missing, an upgrade has moved it into the data directory.' },
-  'layout.json': { absent: 'New data gets the folders in disks.json.' },
+  'layout.json': { absent: 'New data gets the directories in disks.json.' },
   'disks.json': { absent: 'pgcm notes the disks again while PostgreSQL runs.' },
-  'exchange.json': { error: 'Old and new data may be spread over the data directory and its side folders. Save them all. Then, to give them up for a copy of the primary, run: echo {} > FILE' },
+  'exchange.json': { error: 'Old and new data may be spread over the data directory and its side directories. Save them all. Then, to give them up for a base backup of the primary, run: echo {} > FILE' },
   // Its defaults would drop the old cluster's restrictions, and take a clone for the cluster itself.
   'inheritance.json': { error: 'If pgcm init --from-backup has not finished, move the data away, and repeat that command. Otherwise run: rm FILE' },
   'clone-source.json': { absent: 'The refresh of the clone is refused, and can be repeated.' },

@@ -106,7 +106,7 @@ async function readUpTo(path: string, limit: number, signal: AbortSignal): Promi
   const found = await stat(path);
   const fromShell = found.isFIFO() && /^\/(dev|proc)\//.test(path);
   if (!found.isFile() && !fromShell && path !== '/dev/null')
-    throw new Error(found.isDirectory() ? 'this is a folder' : 'this is not a regular file');
+    throw new Error(found.isDirectory() ? 'this is a directory' : 'this is not a regular file');
   if (found.size > limit) return undefined;
   return fileCache.readWith(path, found, () => readChunks(path, limit, signal));
 }

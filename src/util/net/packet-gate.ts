@@ -159,6 +159,6 @@ function startNft(): WaitingNft {
     for (const handle of handles) handle.ref();
     child.stdin.end(commands);
     if ((await status) !== 0)
-      throw new PgcmError('unsupported', `nft has failed: ${said.trim().slice(0, 200)}`);
+      throw new PgcmError('unsupported', `nft failed: ${said.trim().slice(0, 200)}`);
   };
 }

@@ -34,7 +34,7 @@ export async function runServices(
     services.map(async (service) => {
       try {
         await service.run(siblings.signal);
-        if (!siblings.signal.aborted) throw new Error(`${service.name} has ended unexpectedly`);
+        if (!siblings.signal.aborted) throw new Error(`${service.name} exited unexpectedly`);
       } catch (error) {
         const stopped = siblings.signal.aborted && hasCode(error, 'aborted');
         if (!stopped) failures.push({ service: service.name, error });

@@ -105,7 +105,7 @@ async function releaseSpooled(status: ArchiveStatus, name: string, isInSpool: bo
   const isInWal = (await ifExists(stat(join(status.wal, name)))) !== undefined;
   const permit = mayReleaseSpooled(name, { isInWal, isInSpool });
   if (permit === undefined)
-    throw new PgcmError('unavailable', `the folder of the spool was missing while pgcm copied ${name}`);
+    throw new PgcmError('unavailable', `the directory of the spool was missing while pgcm copied ${name}`);
   await status.release(permit);
 }
 
@@ -143,7 +143,7 @@ export async function spoolReady(
     throw new PgcmError(
       'unavailable',
       `${options.member} has WAL files that are not archived yet, and cannot copy them to ${spool.folder}: ` +
-        `${describeError(error)}. They stay in pg_wal, and a rewind or a copy waits for them. Make room, or check ` +
+        `${describeError(error)}. They stay in pg_wal, and a rewind or a base backup waits for them. Free disk space, or check ` +
         'that the archive works: pgcm status',
     );
   }

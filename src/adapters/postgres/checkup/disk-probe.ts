@@ -125,7 +125,7 @@ export class ForkingDiskProbe implements DiskProbe {
     });
     child.on('error', (error) => this.#end(child, error.message));
     child.on('exit', (status, signal) =>
-      this.#end(child, `it has ended with ${signal ?? `status ${status}`}`),
+      this.#end(child, `it exited with ${signal ?? `status ${status}`}`),
     );
     child.stdin?.on('error', () => undefined);
     if (child.stdout)

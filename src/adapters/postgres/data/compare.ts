@@ -150,7 +150,7 @@ export function checkSameCluster(
   throw new PgcmError(
     'refused',
     `${dataDirectory} is not from the same cluster as ${primary.name} (system identifier ${own} instead of ${ofPrimary}). ` +
-      'pgcm never deletes the data of another cluster: move this folder away if you do not need it here',
+      'pgcm never deletes the data of another cluster: move this directory away if you do not need it here',
   );
 }
 
@@ -191,7 +191,7 @@ async function whyHistoriesDiffer(
 ): Promise<string | undefined> {
   const own = await readUsedHistory(dataDirectory, timeline, local.timeout, signal);
   if (own === undefined || haveSamePast(timeline, own, wal.history)) return undefined;
-  return `timeline ${timeline} is not the same here as on ${name}: two timelines have this number, and they began at different positions`;
+  return `timeline ${timeline} is not the same here as on ${name}: two timelines have this number, and they began at different LSNs`;
 }
 
 /**

@@ -133,7 +133,7 @@ export function parseControlData(text: string, dataDirectory: string): DataContr
   };
   const position = (label: string): bigint => {
     const parsed = parsePosition(value(label));
-    if (parsed === undefined) throw bad(`"${label}" is ${quote(value(label))}, which is not a WAL position`);
+    if (parsed === undefined) throw bad(`"${label}" is ${quote(value(label))}, which is not an LSN`);
     return parsed;
   };
   const timeline = number("Latest checkpoint's TimeLineID");

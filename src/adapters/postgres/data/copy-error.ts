@@ -32,7 +32,7 @@ export function copyError(
   result: ExecResult,
   reason: string = reasonIn(result),
 ): PgcmError {
-  const failed = `copying the data of ${name} (${address}) failed`;
+  const failed = `the base backup of ${name} (${address}) failed`;
   // Only a warning names the file.
   const page = badPageIn(result.stderr);
   // The name of a file can have any word in it.

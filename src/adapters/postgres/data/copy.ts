@@ -68,7 +68,7 @@ export async function copy(
     options,
     permit,
     async (folder, makeRoom) => {
-      const room = new Room(`the copy of ${from.name}`, options.member, FOR_HOST);
+      const room = new Room(`the base backup of ${from.name}`, options.member, FOR_HOST);
       const target = { ...(await choosePlaces(options, from, folder, signal)), folder, room, makeRoom };
       // Without its data, the member no longer knows which of the installed versions is the right one.
       const binDir = dirname(await programOf(options, 'pg_basebackup'));
@@ -79,7 +79,7 @@ export async function copy(
         await makeStandby(options, from, folder);
       } catch (error) {
         throw new FailedCopy(
-          `${options.member} could not configure its copy of ${from.name}: ${describeError(error)}`,
+          `${options.member} could not configure its base backup of ${from.name}: ${describeError(error)}`,
         );
       }
     },
@@ -227,7 +227,7 @@ async function runBackup(
   // A disk with little room is full before the first report. The primary's own errors have two blanks after their severity.
   if (reason.includes('No space left on device') && !reason.includes(':  ') && !(await target.makeRoom()))
     throw new NoRoom(
-      `the copy of ${from.name} does not fit on ${options.member}: ${reason}. Make room there`,
+      `the base backup of ${from.name} does not fit on ${options.member}: ${reason}. Free disk space there`,
     );
   throw copyError(from, result);
 }

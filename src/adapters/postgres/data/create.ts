@@ -39,7 +39,7 @@ export async function create(options: ServerOptions, signal: AbortSignal): Promi
   if (permit === undefined) {
     throw new PgcmError(
       'refused',
-      `${dataDirectory} is not empty, so no database cluster was created: move its content away, or choose another folder`,
+      `${dataDirectory} is not empty, so no database cluster was created: move its content away, or choose another directory`,
     );
   }
   let systemIdentifier = '';

@@ -83,7 +83,7 @@ function differentPast(
     return `the history file of timeline ${timeline} is missing on the old primary, so pgcm cannot compare this timeline with the new primary's timeline ${timeline}`;
   }
   if (haveSamePast(timeline, own, ofPrimary)) return undefined;
-  return `timeline ${timeline} began at different WAL positions on the old and the new primary. Earlier timelines of the old primary: ${timelines(own)}. Earlier timelines of the new primary: ${timelines(ofPrimary)}`;
+  return `timeline ${timeline} began at different LSNs on the old and the new primary. Earlier timelines of the old primary: ${timelines(own)}. Earlier timelines of the new primary: ${timelines(ofPrimary)}`;
 }
 
 function timelines(history: readonly TimelineSwitch[]): string {

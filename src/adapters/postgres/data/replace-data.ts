@@ -99,14 +99,14 @@ async function requireUsable(options: ServerOptions, isNew: boolean): Promise<vo
   if (!(await exists(data)) && !(await canBuildBeside(data))) {
     throw new PgcmError(
       'refused',
-      `${data} does not exist, and pgcm has no permission to create it: create an empty folder at that path, owned by the user that pgcm runs as`,
+      `${data} does not exist, and pgcm has no permission to create it: create an empty directory at that path, owned by the user that pgcm runs as`,
     );
   }
   const [closed] = isNew ? await closedFolders([data]) : [];
   if (closed !== undefined) {
     throw new PgcmError(
       'refused',
-      `PostgreSQL cannot read ${closed}, so no standby could be copied from ${options.member}: create a subfolder, and set postgres-data-dir to that subfolder, or run: chown postgres ${shellWord(closed)}`,
+      `PostgreSQL cannot read ${closed}, so no base backup could be taken from ${options.member}: create a subdirectory, and set postgres-data-dir to that subdirectory, or run: chown postgres ${shellWord(closed)}`,
     );
   }
   await requireMovable(options);

@@ -124,7 +124,7 @@ export async function lostData({
   const systemIdentifier =
     known === 'of this cluster' ? ((await readSeenRecord(stateDirectory))?.system ?? '') : known;
   const advice =
-    `Mount the disk that holds ${dataDirectory}. If the data is lost for good, run this command to make pgcm copy the data of the primary: ` +
+    `Mount the disk that holds ${dataDirectory}. If the data is lost for good, run this command to make pgcm take a base backup of the primary: ` +
     `rm ${statePath(stateDirectory, 'data')}`;
   return { systemIdentifier, advice };
 }

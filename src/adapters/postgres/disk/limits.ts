@@ -39,8 +39,8 @@ async function layoutLimits({ dataDirectory }: ServerOptions): Promise<readonly 
   if (closed.length > 0) {
     const isInData = closed.includes(join(data, LOST_AND_FOUND));
     const effect = isInData
-      ? 'no other member can be copied from this one'
-      : 'a repair copies all data instead of using pg_rewind';
+      ? 'no base backup can be taken from this member'
+      : 'a repair takes a base backup instead of using pg_rewind';
     limits.push({
       prevents: isInData ? ['copy-source'] : [],
       text: `${effect}, because PostgreSQL cannot read ${LOST_AND_FOUND}. Run there: chown postgres ${closed.map(shellWord).join(' ')}`,
@@ -63,7 +63,7 @@ async function whyImmovable(data: string): Promise<string | undefined> {
     if ((await resolved(path)) !== path) return `${path} is a link. Move its content into the data directory`;
   for (const [part, folder] of await outerFoldersOf(data))
     if (isWithin(folder, data) && folder !== join(data, WAL))
-      return `${part} leads to ${folder}. Move that folder out of the data directory`;
+      return `${part} leads to ${folder}. Move that directory out of the data directory`;
   return undefined;
 }
 

@@ -51,7 +51,7 @@ export async function requireBase(options: Owner, location: string): Promise<str
 export function missingBase({ member }: Owner, base: string): PgcmError {
   return new PgcmError(
     'refused',
-    `the cluster has data in ${base}, and ${member} has no such folder: create this folder, and make the PostgreSQL system user its owner. If the data needs a separate disk, mount the disk there`,
+    `the cluster has data in ${base}, and ${member} has no such directory: create this directory, and make the PostgreSQL system user its owner. If the data needs a separate disk, mount the disk there`,
   );
 }
 
@@ -72,7 +72,7 @@ export async function placeFor(
     const place = join(base, `pgcm-${number}`);
     if (noted.includes(place) || (await exists(place))) continue;
     await mkdir(place, { mode: 0o700 }).catch((error: unknown) => {
-      const advice = 'That folder needs room, and must belong to the PostgreSQL system user';
+      const advice = 'That directory needs disk space, and must belong to the PostgreSQL system user';
       throw new PgcmError(
         'refused',
         `${options.member} cannot write to ${base}: ${describeError(error)}. ${advice}`,

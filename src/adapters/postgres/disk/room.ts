@@ -60,7 +60,7 @@ export class Room {
       const reserve = Math.min(size * this.#reserve.share, this.#reserve.most);
       if (free >= bytes + reserve) continue;
       const needed = `${bytes === 0 ? '' : `needs ${roundedSize(bytes)} there, and `}must leave ${roundedSize(reserve)} free`;
-      return `the disk of ${folder} on ${this.#member} has only ${roundedSize(free)} free, but ${this.#job} ${needed}. Make room there`;
+      return `the disk of ${folder} on ${this.#member} has only ${roundedSize(free)} free, but ${this.#job} ${needed}. Free disk space there`;
     }
     return undefined;
   }

@@ -31,7 +31,7 @@ export async function programOf(
   if (found !== undefined) return join(found.folder, name);
   throw new PgcmError(
     'refused',
-    `PostgreSQL ${version.trim()} is not installed in the usual folders: install it, or set postgres-bin-dir`,
+    `PostgreSQL ${version.trim()} is not installed in the usual directories: install it, or set postgres-bin-dir`,
   );
 }
 

@@ -81,7 +81,7 @@ const REMEDIES: readonly {
   {
     pattern: /lock file ".*\.s\.PGSQL\..*" already exists/,
     remedy: (_, socketDir) =>
-      `Another PostgreSQL uses the same port and the same socket folder ${socketDir}: stop that PostgreSQL`,
+      `Another PostgreSQL uses the same port and the same socket directory ${socketDir}: stop that PostgreSQL`,
   },
   {
     pattern:

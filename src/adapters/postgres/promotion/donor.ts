@@ -39,7 +39,7 @@ export async function requireSameWal(
   if (own.digest('hex') === digest) return;
   throw new PgcmError(
     'conflict',
-    `${member} does not fetch the longer WAL of ${donor.name}, because ${file} is missing there, or differs. It will take over without that WAL. Then see: pgcm status`,
+    `${member} does not fetch the longer WAL of ${donor.name}, because ${file} is missing there, or differs. It will be promoted without that WAL. Then see: pgcm status`,
   );
 }
 

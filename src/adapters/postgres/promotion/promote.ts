@@ -245,5 +245,5 @@ async function flushed(
   }
   const position = parsePosition(textOf(row['position']));
   if (position !== undefined) return { position, tail };
-  throw new PgcmError('invalid-answer', `${placeOf(options.local)} reports no WAL position`);
+  throw new PgcmError('invalid-answer', `${placeOf(options.local)} reports no LSN`);
 }

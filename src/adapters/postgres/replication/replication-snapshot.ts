@@ -27,7 +27,7 @@ export async function readReplicationSnapshot(
   const [first] = rows;
   const flushed = positionOf(first?.['flushed']);
   if (first === undefined || flushed === undefined) {
-    throw new PgcmError('invalid-answer', `${what}: the answer does not contain the flush position`);
+    throw new PgcmError('invalid-answer', `${what}: the answer does not contain the flush LSN`);
   }
   return {
     names: textOf(first['names']),

@@ -53,7 +53,7 @@ export async function parseRules(
       ['initdb', '--no-sync', '--wal-segsize=1', '-A', 'reject', '-D', data],
       signal,
     );
-    if (made.status !== 0) throw new PgcmError('unavailable', `initdb has failed: ${reasonIn(made)}`);
+    if (made.status !== 0) throw new PgcmError('unavailable', `initdb failed: ${reasonIn(made)}`);
     const single = [
       'postgres',
       '--single',

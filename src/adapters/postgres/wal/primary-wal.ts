@@ -27,7 +27,7 @@ export interface PrimaryWal {
 const position = z.string().transform((text, context) => {
   const parsed = parsePosition(text);
   if (parsed !== undefined) return parsed;
-  context.addIssue({ code: 'custom', message: 'not a WAL position' });
+  context.addIssue({ code: 'custom', message: 'not an LSN' });
   return z.NEVER;
 });
 const base64 = z.string().transform((text) => Buffer.from(text, 'base64'));

@@ -46,7 +46,7 @@ export const care = findings({
     `rebuild them: ${SORT_ORDER}`] },
   turn: { 'host-has-turn': (v: { work: Problem }, host) => [`${host} ${v.work.text}. Other jobs wait until it works again, or has made no progress for 10 minutes`] },
   'ca-change': { 'ca-being-replaced': (v: { errors: readonly { host: string; error: ForeignText }[] }) => [['the CA is being replaced', ...v.errors.map(({ host, error }) => `${host}: ${error.text}`)].join('. '),
-    'to watch that, run: pgcm certificates replace-ca. To end it: pgcm cancel replace-ca'] },
+    'to watch that, run: pgcm certificates replace-ca. To cancel it: pgcm cancel replace-ca'] },
   certificate: {
     'certificate-expires': (one: HostCertificate) => [ending(one, 'expires'), renewal(one)],
     'certificate-expired': (one: HostCertificate) => [ending(one, 'expired'), renewal(one)],

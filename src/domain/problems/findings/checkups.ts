@@ -30,19 +30,19 @@ type Blocked = { primary: string; blockers: readonly Query[]; isCertain: boolean
 
 function blockedReplay({ primary, blockers, isCertain, hasStandby }: Blocked, member: string): Words {
   const calls = blockers.map(({ pid }) => `pg_terminate_backend(${pid})`);
-  const risk = hasStandby ? 'it falls behind, and cannot take over' : 'the primary has no standby';
+  const risk = hasStandby ? 'it falls behind, and cannot be promoted' : 'the primary has no standby';
   return [
     `a query keeps this standby from following ${primary}. Its replay waits for ${isCertain ? '' : 'at least one of '}${describeTransactions(blockers, 3)}. Meanwhile, ${risk}`,
     isCertain
-      ? `to end ${calls.length === 1 ? 'it' : 'them'}, run on ${member}: SELECT ${calls.join(', ')}`
-      : `end the likeliest, and look again. Run on ${member}: SELECT ${calls[0]}`,
+      ? `to terminate ${calls.length === 1 ? 'it' : 'them'}, run on ${member}: SELECT ${calls.join(', ')}`
+      : `terminate the likeliest, and look again. Run on ${member}: SELECT ${calls[0]}`,
   ];
 }
 
 /** The replay, the disks and the WAL archive of a member. */
 // prettier-ignore
 export const checkups = findings({
-  unfit: { 'could-not-take-over': (v: { why: Problem }) => [`this member could not take over now: ${v.why.text}`,
+  unfit: { 'could-not-take-over': (v: { why: Problem }) => [`this member could not be promoted now: ${v.why.text}`,
     'remove the cause; pgcm notices this by itself'] },
   'replay-paused': { 'replay-is-paused': () => ['this standby has paused the replay of WAL',
     "see PostgreSQL's log for the reason; if it was paused by hand, run there: SELECT pg_wal_replay_resume()"] },

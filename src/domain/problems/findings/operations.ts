@@ -40,9 +40,9 @@ export const ofWork = findings({
   },
   'operation-stuck': {
     'operation-lacks-member': (v: Stuck, down) => [stuck(v, `pgcm supervise on ${down} is down`),
-      `start ${down}. If it is lost for good, run: pgcm remove ${down}. To end the operation, run: pgcm cancel ${v.id}`],
+      `start ${down}. If it is lost for good, run: pgcm remove ${down}. To cancel the operation, run: pgcm cancel ${v.id}`],
     'operation-without-progress': (v: Stuck, members) => [stuck(v, 'it shows no progress'),
-      `to see why, run on ${members || 'the members'}: journalctl -u pgcm-supervise. To end the operation, run: pgcm cancel ${v.id}`],
+      `to see why, run on ${members || 'the members'}: journalctl -u pgcm-supervise. To cancel the operation, run: pgcm cancel ${v.id}`],
   },
   'import-stalled': { 'import-replication-fails': (v: { error: ForeignText; side: 'source' | 'cluster' }) => [v.error.text,
     v.side === 'cluster' ? 'pgcm import back --dry-run names the cause. See "Repair the way back" in the manual, or run: pgcm import finish'

@@ -62,7 +62,7 @@ export const rehearsed = findings({
     'route-stays-unsaved': (v: Tried) => [`its clients follow a new primary, but a restart of PgBouncer would load the old one: ${v.error.text}`, ON_THAT_HOST],
     'route-cannot-change': (v: Tried) => [`its clients could not follow a new primary: ${v.error.text}`, ON_THAT_HOST],
     'pool-cannot-reconnect': (v: Tried) => [`the login of ${v.about[0]} fails, because ${v.error.text}. Only connections that PgBouncer has already opened still work`,
-      'allow that login again; if it is closed on purpose, end its sessions on the primary with pg_terminate_backend'],
+      'allow that login again; if it is closed on purpose, terminate its sessions on the primary with pg_terminate_backend'],
   },
   'database-shut': {
     'own-roles-lack-grants': (v: Tried) => [v.error.text,

@@ -9,7 +9,7 @@ export type MembersByValue = readonly (readonly [value: string | undefined, memb
 
 /** Such as `8MB on pg01; 4MB on pg02, pg03`. */
 const spread = (groups: MembersByValue): string =>
-  groups.map(([value = 'the default', members]) => `${value || "''"} on ${members.join(', ')}`).join('; ');
+  groups.map(([value = 'the default', members]) => `${value || "''"} for ${members.join(', ')}`).join('; ');
 
 const consequences = {
   reload: 'PostgreSQL ignores every reload, and would not start again',

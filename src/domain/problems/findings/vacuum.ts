@@ -12,13 +12,13 @@ const drop = (slot: string, where = 'there'): string =>
   `run ${where}: SELECT pg_drop_replication_slot('${slot}')`;
 
 const endQueriesOn = (standby: string): string =>
-  `on ${standby}, end the oldest transaction in pg_stat_activity, or drop the oldest slot in pg_replication_slots if nobody needs it`;
+  `on ${standby}, terminate the oldest transaction in pg_stat_activity, or drop the oldest slot in pg_replication_slots if nobody needs it`;
 
 export const rollBack = (v: { gid: string; database: string }, member: string): string =>
   `unless its transaction manager will commit it, run in the database ${v.database} on ${member}: ROLLBACK PREPARED ${literal(v.gid)}`;
 
 export const terminate = ({ pid }: { pid: number }, member: string): string =>
-  `to end it, run on ${member}: SELECT pg_terminate_backend(${pid})`;
+  `to terminate it, run on ${member}: SELECT pg_terminate_backend(${pid})`;
 
 /** What holds back VACUUM on a member. */
 // prettier-ignore

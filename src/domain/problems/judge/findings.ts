@@ -77,9 +77,9 @@ export const statusFinding = findings({
   },
   'no-sync-standby': {
     'none-synchronous': () => ['no standby is synchronous, so the primary cannot be moved', 'start or repair a synchronous standby'],
-    'summary-no-successor': () => ['no standby could take over'],
+    'summary-no-successor': () => ['no standby could be promoted'],
   },
-  unfit: { 'summary-rehearsal-failed': () => ['these standbys have failed the rehearsal of a failover'] },
+  unfit: { 'summary-rehearsal-failed': () => ['these standbys failed the rehearsal of a failover'] },
   'unusable-record': { 'summary-no-record': () => ['the record of who may be promoted is missing'], 'summary-bad-record': quoting },
   maintenance: { 'summary-maintenance': () => ['maintenance mode is on, so there is no failover'] },
   'needs-upgrade': { 'summary-newer-key': quoting },
@@ -108,7 +108,7 @@ export const statusFinding = findings({
   'no-answer': {
     'inspection-unanswered': ({ error }: { endpoint: string; error: ForeignText }) => [error.text, START],
     'inspection-unsupported': ({ endpoint }: { endpoint: string }) =>
-      [`${endpoint}: the program that answers is too old: install the current pgcm supervise`, START],
+      [`${endpoint}: the binary that answers is too old: install the current pgcm supervise`, START],
   },
   'no-endpoint': {
     'member-without-endpoint': ({ member }: { member: string }) =>

@@ -8,11 +8,11 @@ const NO_SESSION = 'PostgreSQL cannot begin a session';
 const CAUSES: Readonly<Record<AccessCause, readonly [text: string, wayOut: string]>> = {
   lock: [
     'new logins wait for a lock on a system catalog',
-    "wait until that work has ended, or end it with kill PID on the primary's host. If no PID is named, look there for VACUUM, REINDEX or LOCK in: ps -fu postgres",
+    "wait until that work has ended, or terminate it with kill PID on the primary's host. If no PID is named, look there for VACUUM, REINDEX or LOCK in: ps -fu postgres",
   ],
   'lock-table': [
     "PostgreSQL's table of locks is full",
-    'end the transaction that holds so many locks, or raise max_locks_per_transaction',
+    'terminate the transaction that holds so many locks, or raise max_locks_per_transaction',
   ],
   full: [
     'PostgreSQL has no free connection slot',
@@ -37,11 +37,11 @@ const CAUSES: Readonly<Record<AccessCause, readonly [text: string, wayOut: strin
   ],
   damaged: [
     NO_SESSION,
-    'a file of the data is damaged, so check the disk. Once MEMBER is the standby of a primary without this error, copy it anew. In a native cluster, run: pgcm rebuild MEMBER',
+    'a file of the data is damaged, so check the disk. Once MEMBER is the standby of a primary without this error, give it a new base backup. In a native cluster, run: pgcm rebuild MEMBER',
   ],
   'no-ids': [
     'PostgreSQL has run out of transaction IDs, and refuses writes',
-    'no failover or restart helps, and single-user mode is not needed. End the oldest open or prepared transactions, also on the standbys, and drop the replication slots that nobody uses. Then run VACUUM in each database, without FULL or ANALYZE',
+    'no failover or restart helps, and single-user mode is not needed. Roll back the oldest open or prepared transactions, also on the standbys, and drop the replication slots that nobody uses. Then run VACUUM in each database, without FULL or ANALYZE',
   ],
   'not-accepting': ['PostgreSQL is starting or shutting down', SEE_LOG],
   closed: ['pgcm has no connection to PostgreSQL', SEE_LOG],

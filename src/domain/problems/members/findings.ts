@@ -65,7 +65,7 @@ export const memberFinding = findings({
   },
   'missing-commits': {
     'member-keeps-commits': ({ why, isAbsent }: Because & { isAbsent: boolean }, member) => [
-      `${why.text}. They may have been acknowledged before ${member} joined, or before a member that lacked them took over`,
+      `${why.text}. They may have been acknowledged before ${member} joined, or before a member that lacked them was promoted`,
       (isAbsent ? `start ${member}, and do not remove it. ` : '') + adviceForKept(member),
     ],
   },
@@ -74,7 +74,7 @@ export const memberFinding = findings({
   },
   'no-sync-standby': {
     'primary-is-only-member': ({ isNative }: { isNative: boolean }) => [
-      'the primary is the only member, so no standby could take over',
+      'the primary is the only member, so no standby could be promoted',
       isNative ? 'add a database host. If pgcm init created this cluster, run: pgcm token' : 'add a standby',
     ],
     'no-standby-promotable': () => [
@@ -110,10 +110,10 @@ export const memberFinding = findings({
         ({ database, count, lastAt }) =>
           `${count} in ${database === '' ? 'the shared catalogs' : `the database ${database}`}, the last at ${lastAt}`,
       );
-      if (copy !== undefined) places.push(`in a copy for ${copy.member}, ${copy.page}`);
+      if (copy !== undefined) places.push(`in a base backup for ${copy.member}, ${copy.page}`);
       const rebuild = isNative
         ? `run: pgcm rebuild ${member}`
-        : `copy ${member} anew with the cluster manager`;
+        : `give ${member} a new base backup with the cluster manager`;
       // A member without failures may just not have read the page. So the advice begins with a check.
       const advice = {
         primary: `check that ${source} can read the data, then ${rebuild}`,

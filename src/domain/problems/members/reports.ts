@@ -10,14 +10,14 @@ import { describeAccess } from './access.js';
 const OBSTACLES = {
   maintenance: 'maintenance mode is on',
   'left-alone': 'this member is in maintenance',
-  'no-successor': 'no standby that has every commit could take over',
-  'not-taken': 'no standby has taken over',
+  'no-successor': 'no standby that has every commit could be promoted',
+  'not-taken': 'no standby has been promoted',
   'disks-uncompared': 'the disks of the other members have not been compared yet',
   'slow-by-load': 'the last primary was slow too, so the load is the likely cause',
-  'no-better-disk': 'no standby that could take over has clearly better disks',
+  'no-better-disk': 'no standby that could be promoted has clearly better disks',
   'exhausted-by-load': 'the last primary had the same trouble, so the load is the likely cause',
-  'successor-fails': 'no standby that could take over admits that login either',
-  'successor-closed': 'the standby that could take over cannot be reached either',
+  'successor-fails': 'no standby that could be promoted admits that login either',
+  'successor-closed': 'the standby that could be promoted cannot be reached either',
   'clients-log-in': 'clients on other hosts still log in',
   'no-stream': 'no standby that has every commit streams from it',
   'no-stuck-commit': 'no commit is stuck',
@@ -82,7 +82,7 @@ export const reported = problems({
   'postgres-died': ({ error }: Quoted) => [error.text],
   'postgres-start-failed': ({ error }: Quoted) => [error.text],
   'copy-failed-twice': ({ error, isNative }: Quoted & { isNative: boolean }, member) => [
-    `the copy has stopped, after it failed twice in the same way: ${error.text}. Remove the cause, and then run: ${isNative ? `pgcm rebuild ${member}` : 'systemctl restart pgcm-supervise'}`,
+    `the base backup has stopped, after it failed twice in the same way: ${error.text}. Remove the cause, and then run: ${isNative ? `pgcm rebuild ${member}` : 'systemctl restart pgcm-supervise'}`,
   ],
   'commits-kept': (kept: Omit<LostCommits, 'name' | 'doubt'> & { doubt: ForeignText | undefined }, name) => [
     describeLostCommits({ ...kept, name, doubt: kept.doubt?.text ?? '' }),

@@ -74,7 +74,7 @@ export const ended = problems({
   'change-is-empty': () => ['nothing would change'],
   'change-is-valid': (one: Settings & Warnings) => [`the change is valid.${one.pending.length === 0 ? '' : ` A restart would be needed for ${listed(one.pending)}.`} Storing it closes no connection${warningsText(one)}`],
   'change-undone': ({ why }: Why) => [`${why.text}. All members keep their settings`],
-  'change-failed': ({ revision, why }: Stored & Why) => [`revision ${revision} is stored, but has failed on ${why.text}`],
+  'change-failed': ({ revision, why }: Stored & Why) => [`revision ${revision} is stored, but failed on ${why.text}`],
   'change-stored': (one: Stored & Settings & Record<'absent' | 'occupied', readonly string[]>) => [`revision ${one.revision} is ${one.pending.length === 0 ? 'in effect' : 'stored'}${unlessNone(one.absent, 'gets it when its pgcm supervise is back')}${unlessNone(one.occupied, 'gets it as soon as it can')}${restartAdvice(one)}`],
   'restart-behind-job': ({ job }: { job: Problem }) => [`${job.text}. Then run: pgcm restart --pending`],
   'change-outdated': () => ['the configuration has changed meanwhile. See `pgcm config history`, and try again'],
@@ -85,7 +85,7 @@ export const ended = problems({
   // maintain:
   'maintenance-unchanged': ({ isOn }: { isOn: boolean }, member) => [`${member} is ${isOn ? 'already' : 'not'} in maintenance`],
   'maintenance-ended': ({ isDryRun }: { isDryRun: boolean }, member) => [`pgcm ${isDryRun ? 'would run' : 'runs'} PostgreSQL on ${member} again`],
-  'maintenance-lacks-successor': (_, member) => [`no standby can take over from ${member}. ${STATUS}`],
+  'maintenance-lacks-successor': (_, member) => [`no standby can be promoted to replace ${member}. ${STATUS}`],
   'maintenance-would-begin': ({ effect }: { effect: Problem | undefined }, member) => [`pgcm would leave ${member} alone. ${effect?.text ?? `The primary would move. ${SWITCHOVER_EFFECT}`}`],
   'maintenance-member-promoted': (_, member) => [`${member} has become the primary meanwhile. Try again`],
   'maintenance-begun': ({ isRunning }: { isRunning: boolean }, member) => [`pgcm leaves ${member} alone, ${isRunning ? 'and PostgreSQL keeps running' : 'where no standby is known to run'}. To end this, run: pgcm maintenance off ${member}`],
@@ -99,7 +99,7 @@ export const ended = problems({
   'rebuild-would-copy': (one: Rebuild, member) => [`pgcm would stop ${member}, ${one.discardsData ? 'give up its data, ' : ''}and copy ${one.usesBackup ? 'the newest backup' : `the data of ${one.source}`} to it. ${one.kept === undefined ? '' : `${one.kept.text}. These would be lost. `}${one.effect.text}`],
   'rebuild-member-promoted': (_, member) => [`${member} has become the primary, and keeps its data`],
   'rebuilt-does-not-start': ({ why }: Why, member) => [`${member} does not start: ${why.text}`],
-  rebuilt: (_, member) => [`${member} has a new copy of the data, and streams`],
+  rebuilt: (_, member) => [`${member} is rebuilt, and streams`],
 
   // reload:
   'would-reload': (_, members) => [`pgcm would reload ${members}. Clients would notice nothing`],
@@ -119,6 +119,6 @@ export const until = problems({
   'until-standby': (_, member) => [`${member} is a standby`],
   'until-not-synchronous': (_, member) => [`commits no longer wait for ${member}`],
   'until-readers-left': (_, member) => [`the readers have left ${member}`],
-  'until-copied': (_, member) => [`${member} has the copy`],
+  'until-copied': (_, member) => [`${member} has the new data`],
   'until-streaming': (_, member) => [`${member} streams`],
 });

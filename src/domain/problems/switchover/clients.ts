@@ -37,13 +37,13 @@ const describeGroup = ({ pids, user, database, application, address }: ClientGro
 // prettier-ignore
 export const clientFinding = findings({
   blocker: {
-    'blocker-to-terminate': (open: OpenTransaction) => [`${describeTransaction(open)}: pgcm will end this transaction before the pause`],
+    'blocker-to-terminate': (open: OpenTransaction) => [`${describeTransaction(open)}: pgcm will terminate this transaction before the pause`],
     'blocker-in-session': (open: Limited) => [`${describeTransaction(open)}: the switchover will wait at most ${formatDuration(open.limit)} for this session, and then abort its transaction`, 'to wait longer, raise --quiet-timeout'],
     'blocker-awaited': (open: OpenTransaction) => [`${describeTransaction(open)}: the switchover will wait for this transaction`],
-    'blocker-too-old': (open: Limited) => [`${describeTransaction(open)}: the pause would wait for this transaction, for at most pause-timeout (${formatDuration(open.limit)})`, `wait until the transaction ends, or end it with pg_terminate_backend(${open.pid}), or use --terminate-blockers`],
+    'blocker-too-old': (open: Limited) => [`${describeTransaction(open)}: the pause would wait for this transaction, for at most pause-timeout (${formatDuration(open.limit)})`, `wait until the transaction ends, or terminate it with pg_terminate_backend(${open.pid}), or use --terminate-blockers`],
   },
   'session-aborted': { 'session-aborted': (open: OpenTransaction & { work: HalfDone | undefined }) => [`this transaction of a session did not end in time, so the move aborts it: ${describeTransaction(open)}`, open.work === undefined ? 'repeat this work' : halfDone[open.work].remedy] },
-  'half-done': { 'leaves-work-half-done': ({ work, ...backend }: Omit<OpenTransaction, 'state' | 'query'> & { work: HalfDone }) => [`${describeBackend(backend)} runs ${halfDone[work].name}. If the switchover ends it, it leaves ${halfDone[work].leaves}`, `wait for it. Otherwise, afterwards ${halfDone[work].remedy}`] },
+  'half-done': { 'leaves-work-half-done': ({ work, ...backend }: Omit<OpenTransaction, 'state' | 'query'> & { work: HalfDone }) => [`${describeBackend(backend)} runs ${halfDone[work].name}. If the switchover terminates it, it leaves ${halfDone[work].leaves}`, `wait for it. Otherwise, afterwards ${halfDone[work].remedy}`] },
   'no-role': {
     'switchover-without-role': ({ error, megabytes }: { error: ForeignText; megabytes: number | undefined }) => {
       const size = megabytes === undefined ? '' : `, up to ${megabytes > 0 && megabytes % 1_024 === 0 ? `${megabytes / 1_024}GB` : `${megabytes}MB`}`;
@@ -54,7 +54,7 @@ export const clientFinding = findings({
     'ends-direct-clients': ({ receivers, groups }: { receivers: readonly WalSender[]; groups: readonly ClientGroup[] }) => {
       const all = [...receivers.map(({ name, address }) => `the receiver ${name} from ${address ?? 'this host'}`), ...groups.map(describeGroup)];
       const more = all.length > MOST_CONNECTIONS ? `; and ${all.length - MOST_CONNECTIONS} more` : '';
-      return [`a switchover ends these connections without a pause, because they use neither the pooled nor the session endpoint: ${all.slice(0, MOST_CONNECTIONS).join('; ')}${more}`, 'afterwards, this member is a standby: connect them to the new primary, or to an endpoint as docs/connect.md describes'];
+      return [`a switchover terminates these connections without a pause, because they use neither the pooled nor the session endpoint: ${all.slice(0, MOST_CONNECTIONS).join('; ')}${more}`, 'afterwards, this member is a standby: connect them to the new primary, or to an endpoint as docs/connect.md describes'];
     },
   },
 });

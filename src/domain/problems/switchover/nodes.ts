@@ -48,7 +48,7 @@ export const nodeFinding = findings({
   },
   'bouncer-silent': { 'node-bouncer-unhealthy': ({ error }: Failed) => [`pgbouncer: ${error.text}`, 'start PgBouncer on this node'] },
   'not-known': { 'node-partly-inspected': ({ error }: Failed) => [error.text] },
-  'not-inspected': { 'node-not-inspected': ({ error, isTooOld }: Failed<{ isTooOld: boolean }>) => [`pgcm cannot find out whether a move of the primary is safe: ${error.text}`, isTooOld ? 'the program that answers on this node is too old: install the current pgcm supervise' : SEE_LOG] },
+  'not-inspected': { 'node-not-inspected': ({ error, isTooOld }: Failed<{ isTooOld: boolean }>) => [`pgcm cannot find out whether a move of the primary is safe: ${error.text}`, isTooOld ? 'the binary that answers on this node is too old: install the current pgcm supervise' : SEE_LOG] },
   'manager-silent': {
     'node-without-etcd': () => ['pgcm on this node cannot read the state of the cluster from etcd', `check etcd; ${SEE_LOG}`],
     'node-without-manager': () => ['the cluster manager does not answer on this node', 'start or repair the cluster manager on this node'],

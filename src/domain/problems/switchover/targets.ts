@@ -13,8 +13,8 @@ const CATCH_UP = 'wait until this standby has caught up, or raise max-lag';
 
 export const otherTargets = ({ safe }: Safe): string =>
   safe.length === 0
-    ? 'no member can take over safely now: start or repair a standby; to see the problems of each member, run: pgcm failover --dry-run'
-    : `members that can take over safely now: ${safe.join(', ')}`;
+    ? 'no member can be promoted safely now: start or repair a standby; to see the problems of each member, run: pgcm failover --dry-run'
+    : `members that can be promoted safely now: ${safe.join(', ')}`;
 
 /** Why a member cannot become the primary in a switchover. */
 // prettier-ignore

@@ -39,7 +39,7 @@ export const pacemakerGroup = {
     },
     ban: {
       means: 'A location constraint that pgcm did not create bans PostgreSQL from a node.',
-      risk: 'That member cannot take over.',
+      risk: 'That member cannot be promoted.',
       cure: "Find out who made it. If it was the stock agent, replace the member's data before you remove the ban.",
       see: ['pacemaker.md#with-the-stock-agent'],
     },

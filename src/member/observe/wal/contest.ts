@@ -171,7 +171,7 @@ function describe({ name, kind, walEnd }: Rival, own: Contender): string {
       : 'is still reading its own';
   const next =
     kind === 'donor' && own.isReady
-      ? `. ${name} cannot take over, so the next primary fetches that WAL first`
+      ? `. ${name} cannot be promoted, so the next primary fetches that WAL first`
       : '';
   return `${name} has WAL up to ${formatPosition(walEnd)}, and this member ${here}${next}`;
 }

@@ -13,7 +13,7 @@ import { isSuperuser, PRIVILEGED_ROLES } from './worker.js';
  */
 
 export const ACCEPT_FUNCTIONS =
-  'If you trust the owners with the rights of a superuser, add --accept-functions';
+  'If you trust the owners with the privileges of a superuser, add --accept-functions';
 
 /**
  * $1 are privileged in the cluster, and $2 tells whether CREATEROLE is. No membership in $3 is carried over. Whoever
@@ -115,7 +115,7 @@ export async function exposures(servers: ImportServers, database: string): Promi
       ? []
       : [
           {
-            text: `ordinary roles could get a superuser's rights ${where} through these functions: ${some(names, MAX_FUNCTIONS)}. ${remedy}`,
+            text: `ordinary roles could get a superuser's privileges ${where} through these functions: ${some(names, MAX_FUNCTIONS)}. ${remedy}`,
           },
         ];
   return [

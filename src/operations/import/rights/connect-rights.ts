@@ -112,7 +112,7 @@ export async function shutOut(
     `REVOKE CONNECT ON DATABASE ${ident(server.nameOf(name))} FROM ${['public', ...admitted].map(ident).join()};
      ${grantOf(server.nameOf(name), [own])}; ${server.side === 'source' ? readOnly : ''}`,
   );
-  const polling = { what: `ending the sessions in ${name} on ${server.title}`, every: 3 };
+  const polling = { what: `terminating the sessions in ${name} on ${server.title}`, every: 3 };
   await until(async () => !(await server.has(name, LOGINS)), polling, signal);
   const end = monotonic() + GRACE;
   const ending = `SELECT CASE WHEN $1 OR coalesce(state, 'idle') = 'idle' THEN pg_terminate_backend(pid) END FROM ${CLIENTS}`;
@@ -147,5 +147,5 @@ export async function endEarlierSessions(
         all.map((name) => server.nameOf(name)),
       )
     ).length === 0;
-  await until(areGone, { what: `ending pgcm's earlier sessions on ${server.title}`, every: 10 }, signal);
+  await until(areGone, { what: `terminating pgcm's earlier sessions on ${server.title}`, every: 10 }, signal);
 }

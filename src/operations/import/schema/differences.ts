@@ -138,7 +138,7 @@ export async function requireSameDumps(
     flow,
     changed.filter((one) => !stored.has(leftByCopy(one))),
   );
-  return namesOf(changed).map((name) => `${name} differs, because the copy has not reproduced it`);
+  return namesOf(changed).map((name) => `${name} differs, because the import has not reproduced it`);
 }
 
 export async function requireReplicated(flow: Flow): Promise<void> {

@@ -79,7 +79,7 @@ export async function withRehearsalServer<T>(
     const reason = lastError((await ifExists(readFile(log, 'utf8'))) ?? '') || reasonIn(result);
     throw new PgcmError(
       'unavailable',
-      `starting a server for the rehearsal in ${folder} on ${options.member}: ${reason}`,
+      `starting a server for the trial run in ${folder} on ${options.member}: ${reason}`,
     );
   };
   await removeRehearsalServer(options);

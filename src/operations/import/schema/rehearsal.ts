@@ -50,7 +50,7 @@ export const isCurrent = async (
 /** @throws TransientError if the source changes its schema meanwhile */
 export async function rehearse(task: ImportTask, database: string): Promise<Rehearsed> {
   const { source } = task;
-  await task.progress(`the schema of ${database} is rehearsed`);
+  await task.progress(`the schema of ${database} has had its trial run`);
   return withRehearsalServer(task, database, async (server) => {
     const schema = await schemaOf(source, database);
     const entries = await dumpSchema(task, source, database, rehearsalFolder(task.options));
@@ -153,7 +153,7 @@ const SEARCH_PATHS = `
     AND ${IS_IN_CONTEXT}`;
 
 const LACKS_PRIVILEGE = 'Its owner is no superuser in the cluster. Grant it that privilege on the source';
-const NEEDS_SUPERUSER = `pgcm restores it without a superuser's rights, because that can run functions. ${ACCEPT_FUNCTIONS}`;
+const NEEDS_SUPERUSER = `pgcm restores it without a superuser's privileges, because that can run functions. ${ACCEPT_FUNCTIONS}`;
 
 async function explain(
   source: ImportServer,

@@ -203,7 +203,7 @@ export class ReplicationWorkers {
     for (const { name, message } of failed) {
       this.failures.set(name, [...(this.failures.get(name) ?? []), message]);
       await this.#task.say(
-        `the replication of ${name} in ${database} has failed: ${message ?? 'its copy does not get through'}`,
+        `the replication of ${name} in ${database} failed: ${message ?? 'its copy does not get through'}`,
       );
     }
     return true;

@@ -71,7 +71,7 @@ async function terminate(
   const ended = await apiOf(context, node).terminate({ olderThan }, mandate, healthCheckTimeout, signal);
   for (const { pid, user, age } of ended) {
     const fields = { node, pid, user, age: formatDuration(Math.round(age)) };
-    log.warn(events.blockersTerminate, fields, 'ended a transaction that would have delayed the pause');
+    log.warn(events.blockersTerminate, fields, 'terminated a transaction that would have delayed the pause');
   }
   return ended.length > 0;
 }

@@ -89,7 +89,7 @@ async function endIdle(
     );
   } catch (error) {
     if (signal.aborted) throw error;
-    const text = 'the primary has not ended the idle sessions, so PgBouncer closes them';
+    const text = 'the primary has not terminated the idle sessions, so PgBouncer closes them';
     context.log.info(events.sessionsClose, { error: describeError(error) }, text);
     return pids;
   }

@@ -51,7 +51,7 @@ export const pause: SwitchoverStep<SwitchoverContext> = {
     const proxies =
       (facts && valueOf(facts.proxies))?.proxies.filter(({ id }) => !plan?.exempt.has(id)) ?? [];
     const ids = proxies.map(({ id }) => id).join(', ');
-    const ended = age === undefined ? '' : `end transactions older than ${formatDuration(age)}; `;
+    const ended = age === undefined ? '' : `terminate transactions older than ${formatDuration(age)}; `;
     const limit = expiry === 'never' ? 'with no time limit' : `for at most ${formatDuration(expiry)}`;
     const quiet =
       options.force || options.quietTimeout === 0

@@ -91,6 +91,6 @@ async function whyUnprotected(
     const works = postgres?.receiving === true && checkup?.server?.replayPaused !== true;
     return works ? undefined : `the synchronous standby ${standby} does not replay WAL`;
   } catch (error) {
-    return `pgcm cannot find out whether a standby of ${primary} could take over: ${describeError(error)}`;
+    return `pgcm cannot find out whether a standby of ${primary} could be promoted: ${describeError(error)}`;
   }
 }

@@ -64,8 +64,8 @@ const json = z.object({
   ),
   entitled: z.record(z.string().regex(MEMBER_NAME), position).meta({
     description:
-      'Lists the primary, and each standby that has every acknowledged commit. Each member name maps to the WAL ' +
-      'position at which the member was added to this list.',
+      'Lists the primary, and each standby that has every acknowledged commit. Each member name maps to the ' +
+      'LSN at which the member was added to this list.',
   }),
   highest: timeline('The highest timeline that was ever reserved for a promotion.'),
   former_systems: z.array(decimal('')).readonly().optional().meta({
@@ -86,7 +86,7 @@ const json = z.object({
     .optional()
     .meta({
       description:
-        'The last promotions that ended before the received WAL. For a member with a complete record between the two positions, such a promotion counts as `unproven`. Omitted if there is none.',
+        'The last promotions that ended before the received WAL. For a member with a complete record between the two LSNs, such a promotion counts as `unproven`. Omitted if there is none.',
     }),
   adopted: timeline(
     'Set by `pgcm adopt`: the promotion that ends this timeline does not count as unproven.',

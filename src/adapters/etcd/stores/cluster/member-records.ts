@@ -67,21 +67,21 @@ const reportFields = sparse({
   streams: flag('Whether the member is a standby that receives WAL.'),
   record: count('The timeline in the newest entitlement record that the member has seen.'),
   position: position(
-    'The WAL position of the standby when it last lost contact with the primary, or 0/0 if unknown.',
+    'The LSN of the standby when it last lost contact with the primary, or 0/0 if unknown.',
   ),
   wal_end: position(
-    'While there is no primary: where the last complete WAL record of this entitled member ends, or 0/0 if it cannot take over. Omitted until it has read its WAL files.',
+    'While there is no primary: where the last complete WAL record of this entitled member ends, or 0/0 if it cannot be promoted. Omitted until it has read its WAL files.',
   ).optional(),
   wal_offer_from: position('The `wal_end` that `wal_offer` answers. Earlier WAL was not checked.').optional(),
   wal_offer: position(
-    'While there is no primary, on a member that cannot take over: how far the next primary can fetch WAL from it, or 0/0. Omitted until another member reports `wal_end`.',
+    'While there is no primary, on a member that cannot be promoted: how far the next primary can fetch WAL from it, or 0/0. Omitted until another member reports `wal_end`.',
   ).optional(),
   kept_commits: text(
     400,
     'The commits that the primary lacks, and for which the member keeps its data. Otherwise omitted.',
   ).optional(),
-  stopped_copy: text(1_000, 'Why the member has given up copying the primary. Otherwise omitted.').optional(),
-  bad_page: text(300, "The primary's page at which that copy has stopped. Otherwise omitted.").optional(),
+  stopped_copy: text(1_000, 'Why the member has given up its base backup. Otherwise omitted.').optional(),
+  bad_page: text(300, "The primary's page at which that base backup has stopped. Otherwise omitted.").optional(),
   asks: count(
     'A member that cannot reach the primary asks through etcd whether the primary is alive. Such a question is a liveness check. This field is the sequence number of the last check that the member has sent, or 0 if it has sent none.',
   ),
@@ -91,8 +91,8 @@ const reportFields = sparse({
   doing: text(1_000, 'What the member is doing or waiting for.'),
   activity: sparse({
     code: openChoice(['idle', 'copying'], 'Whether the member has nothing to do, or copies data.'),
-    percent: count('How much of the copy is done.').optional(),
-    megabytes: count('The size of the copy. Omitted if it comes from a backup.').optional(),
+    percent: count('How much of the base backup or restore is done.').optional(),
+    megabytes: count('The size of the base backup. Omitted if it comes from a backup.').optional(),
   })
     .optional()
     .meta({ description: 'The code of `doing`. Omitted for any other work.' }),
@@ -106,7 +106,7 @@ const reportFields = sparse({
     advances: flag('False if the work shows no advance.'),
   })
     .optional()
-    .meta({ description: 'The current step of a copy, rewind or replay. Otherwise omitted.' }),
+    .meta({ description: 'The current step of a base backup, rewind or replay. Otherwise omitted.' }),
   is_promoting: flag(
     "True during a slow promotion. Each new `progress` then renews the member's claim. Otherwise omitted.",
   ).optional(),
@@ -116,7 +116,7 @@ const reportFields = sparse({
   build: text(100, 'The build of pgcm on the member, as `pgcm version` shows it.').optional(),
   unfit: text(
     1_000,
-    'Why the member could not take over as the primary now. Omitted if it could.',
+    'Why the member could not be promoted as the primary now. Omitted if it could.',
   ).optional(),
   problem: text(
     1_000,
@@ -161,7 +161,7 @@ const reportFields = sparse({
     'Set by the primary during a switchover: the standby that should send its readers away. Otherwise omitted.',
   ).optional(),
   is_old_program: flag(
-    "True if PostgreSQL's program, an extension or a library was replaced since its start. Otherwise omitted.",
+    "True if PostgreSQL's binary, an extension or a library was replaced since its start. Otherwise omitted.",
   ).optional(),
   exposure: openChoice(
     exposures,
@@ -179,7 +179,7 @@ const reportFields = sparse({
   ).optional(),
   answer: sparse({
     order: id('The id of the order.'),
-    problem: text(1_000, 'Why the order has failed. Empty if it has not.'),
+    problem: text(1_000, 'Why the order failed. Empty if it did not.'),
     pending: settingNames('The settings whose new value needs a restart.'),
     lowered: settingNames('The limits that are configured lower than the value in use.'),
     is_old_program: flag(
@@ -223,7 +223,7 @@ const reportFields = sparse({
     }),
   disks: list(
     sparse({
-      path: text(MOST_PATH_LENGTH, 'A folder on the file system.'),
+      path: text(MOST_PATH_LENGTH, 'A directory on the file system.'),
       holds: list(openChoice(diskUses, ''), 10, 'What the member keeps there.'),
       usual: count(
         'Roughly what every recent synced write has taken, in milliseconds. 0 if that is little, or with a `fault`.',

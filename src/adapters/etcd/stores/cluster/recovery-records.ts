@@ -20,7 +20,7 @@ const position = z
     decode: (value) => parsePosition(value) ?? 0n,
     encode: formatPosition,
   })
-  .meta({ description: 'The cluster lacks the WAL of this timeline from this position on.' });
+  .meta({ description: 'The cluster lacks the WAL of this timeline from this LSN on.' });
 
 export const recoveryNotice = new StoredRecord<RecoveryNotice>(
   'notice of a recovery',

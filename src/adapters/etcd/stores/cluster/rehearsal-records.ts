@@ -16,7 +16,7 @@ export const proxyRehearsal = sparse({
       member: text(128, 'The member that was tried. Empty if the failure concerns this host alone.'),
       about: text(200, 'What was tried, such as a role and a database. May be empty.'),
       why: text(400, 'The error.'),
-      cause: openChoice(failureCauses, 'Why a login has failed. Absent if that is not known.').optional(),
+      cause: openChoice(failureCauses, 'Why a login failed. Absent if that is not known.').optional(),
     }),
     MOST_FAILURES,
     'What a failover would need, and does not work from this host.',

@@ -35,7 +35,7 @@ export const hostReport = new StoredRecord<HostReport>(
       1_000,
       'Why the files of client-tls-cert and client-tls-key cannot be used. Otherwise omitted.',
     ).optional(),
-    old: list(id(''), 20, 'The systemd units whose program or libraries were replaced since their start.'),
+    old: list(id(''), 20, 'The systemd units whose binary or libraries were replaced since their start.'),
     versions: object({
       postgres: text(
         32,
@@ -46,10 +46,10 @@ export const hostReport = new StoredRecord<HostReport>(
       pgbackrest: text(32, 'The version of pgBackRest.').optional(),
     })
       .optional()
-      .meta({ description: 'The installed programs that the host uses. Earlier releases omit it.' }),
+      .meta({ description: 'The installed binaries that the host uses. Earlier releases omit it.' }),
     answer: object({
       order: id('The id of the order.'),
-      problem: text(1_000, 'Why it has failed. Empty if it has not.'),
+      problem: text(1_000, 'Why it failed. Empty if it did not.'),
     })
       .optional()
       .meta({ description: 'The last order to restart these units. Omitted at first.' }),

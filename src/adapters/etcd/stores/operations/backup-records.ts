@@ -33,7 +33,7 @@ export const MOST_BACKUPS = 100;
 export const backupPolicy = sparse(
   {
     repository: id('The id of the repository.'),
-    location: line('The folder, or a URL such as s3://BUCKET/PATH.'),
+    location: line('The directory, or a URL such as s3://BUCKET/PATH.'),
     is_on: flag('False after `pgcm backup off`.'),
     every_ms: duration('The time between two backups.').min(1_000),
     offset_ms: duration('The time of a backup after midnight, UTC.'),
@@ -43,7 +43,7 @@ export const backupPolicy = sparse(
       .string()
       .regex(/^[1-9]\d{0,4}d?$/)
       .meta({ description: 'A number of full backups, or of days, such as 14d.' }),
-    scratch: line('The folder for verifications. Empty means beside the data directory.'),
+    scratch: line('The directory for verifications. Empty means beside the data directory.'),
     full_after: date(
       'A full backup is due until one has begun after this time. Omitted until the cluster is restored.',
     ).optional(),
@@ -197,7 +197,7 @@ export const backupState = new StoredRecord<BackupState>(
       written_at: date("The time on the primary's clock. Omitted by older releases.").optional(),
       spared: text(
         64,
-        'The last backup that has passed a verification. It does not expire. Omitted unless the last verification has failed.',
+        'The last backup that has passed a verification. It does not expire. Omitted unless the last verification failed.',
       ).optional(),
       held_since: date(
         'Since when a restore, an upgrade or an unconfirmed retention has kept backups from expiring. Otherwise omitted.',

@@ -156,7 +156,7 @@ const storedOperation = object({
   lowers: flag('Whether the promotion lowers limits such as max_connections.'),
   timeline: count('The timeline of a primary that restarts in place. Otherwise omitted.').optional(),
   settings: settingNames('The settings that wait for a restart.'),
-  failure: text(4_000, 'Why the last switchover has failed.'),
+  failure: text(4_000, 'Why the last switchover failed.'),
   ending: openChoice(switchoverEndings, 'How that switchover has ended. Omitted before.').optional(),
   refusals: count('How often a refused switchover was tried again. Omitted at first.').optional(),
   losses: list(finding, 20, 'What a move would lose without consent. Omitted if nothing.').optional(),

@@ -3,7 +3,7 @@ import { count, date, decimal, duration, flag, id, list, object, sparse, text } 
 export const upgradePlan = object({
   version: count('The wanted major version of PostgreSQL.'),
   limit_ms: duration('The longest pause that is accepted.'),
-  predicted_ms: duration('The pause that the rehearsal predicts, or 0 before it.'),
+  predicted_ms: duration('The pause that the trial run predicts, or 0 before it.'),
 });
 
 /** An answer must fit into a report. */
@@ -12,10 +12,10 @@ export const MOST_LINES = 10;
 export const upgradeFindings = sparse({
   version: count("The major version of the member's data.").optional(),
   lines: list(text(1_000, ''), MOST_LINES, 'Obstacles, or the extensions to update.').optional(),
-  can_rehearse: flag('Whether the programs of the new version work on the member.').optional(),
+  can_rehearse: flag('Whether the binaries of the new version work on the member.').optional(),
   tablespaces: count('How many tablespaces the member would upgrade.').optional(),
   moves: text(4_096, 'The postgresql.conf that the upgrade moves into the data directory.').optional(),
-  predicted_ms: duration('The pause that the rehearsal predicts.').optional(),
+  predicted_ms: duration('The pause that the trial run predicts.').optional(),
   system: decimal('The system identifier of the upgraded data.').optional(),
   checkpoint: text(20, 'The checkpoint of the upgraded data.').optional(),
   final_timeline: count('The timeline on which the old version has ended.').optional(),

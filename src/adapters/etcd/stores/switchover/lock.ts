@@ -122,7 +122,7 @@ export class EtcdFailoverLock implements FailoverLock {
     if (owner === undefined) return abortError(signal, `${this.#etcd.name}: waiting for the failover lock`);
     return new PgcmError(
       'lock-held',
-      `${what} is held by ${describeOwner(owner)}. Wait until that process has ended, and try again. ` +
+      `${what} is held by ${describeOwner(owner)}. Wait until that process has exited, and try again. ` +
         'If that process has crashed, run pgcm cleanup, or wait until etcd has released the lock',
       { cause: signal.reason },
     );

@@ -63,7 +63,7 @@ export function findInstalled(folders = [...pathFolders(), ...serverFolders]) {
     problems: [
       `The demo cannot run here until you install: ${missing.join(', ')}.`,
       ...rejected,
-      'It looks for the programs postgres, etcd and pgbouncer in PATH. Their services need not run.',
+      'It looks for the binaries postgres, etcd and pgbouncer in PATH. Their services need not run.',
     ],
   };
 }

@@ -98,7 +98,7 @@ async function download(folder: string, signal: AbortSignal): Promise<Programs> 
     renameSync(join(unfinished, 'root'), folder);
     const programs = look(folder);
     if (programs === undefined)
-      throw new Error(`the packages ${packages.join(', ')} lack a program, or are too old`);
+      throw new Error(`the packages ${packages.join(', ')} lack a binary, or are too old`);
     return programs;
   } finally {
     rmSync(unfinished, { recursive: true });

@@ -11,7 +11,7 @@ const limitMs = 10_000;
 
 if (!basename(folder).startsWith('pgcm-demo-')) {
   process.stderr.write(
-    `'${folder}' is not the directory of a demo. To list the demo folders, run: ls -d /tmp/pgcm-demo-*\n`,
+    `'${folder}' is not the directory of a demo. To list the demo directories, run: ls -d /tmp/pgcm-demo-*\n`,
   );
   process.exit(2);
 }

@@ -219,7 +219,7 @@ async function buildLayer(directory: string, request: LayerRequest): Promise<voi
     throw new PlaygroundError(
       `The package cache ${cache} is on a file system that overlayfs cannot use as its upper layer.` +
         ' It is probably a network file system, or is itself an overlay.' +
-        ' Set PGCM_PLAYGROUND_CACHE to a folder on a local disk.',
+        ' Set PGCM_PLAYGROUND_CACHE to a directory on a local disk.',
     );
   }
   if (status !== 0) throw buildError('installing the Debian packages failed', logFile);

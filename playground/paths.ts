@@ -90,6 +90,8 @@ export function makePrivate(folder: string): void {
   try {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
   } catch (error) {
-    throw new PlaygroundError(`cannot create the folder ${folder}: ${messageOf(error)}`, 1, { cause: error });
+    throw new PlaygroundError(`cannot create the directory ${folder}: ${messageOf(error)}`, 1, {
+      cause: error,
+    });
   }
 }

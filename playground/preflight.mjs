@@ -97,7 +97,7 @@ function checkRights() {
   if (missing.length > 0) {
     return missing.map(
       ({ name }) =>
-        `The capability ${name} is missing. This container or sandbox gives root too few rights for a playground.`,
+        `The capability ${name} is missing. This container or sandbox gives root too few permissions for a playground.`,
     );
   }
   const probe = attempt('unshare', [

@@ -43,7 +43,7 @@ export async function benchTakeover(
           signal,
         );
         print(
-          `${megabytes} MB, run ${number}: the takeover took ${takeover} ms, and ${lost} ms of commits are lost`,
+          `${megabytes} MB, run ${number}: the promotion took ${takeover} ms, and ${lost} ms of commits are lost`,
         );
         measured.push({ megabytes, takeover, lost });
       }

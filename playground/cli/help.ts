@@ -62,7 +62,7 @@ Options of \`up\`
 Environment variables
   PGCM_RELEASE           Debian release of the hosts; demo, bench, torture and npm test also use this variable
   PGCM_PLAYGROUND_CACHE  directory for the packages (/var/cache/pgcm-playground); needs about 1 GB on a local disk
-  PGCM_PLAYGROUND_DIR    folder for sockets and logs (/run/pgcm-playground)
+  PGCM_PLAYGROUND_DIR    directory for sockets and logs (/run/pgcm-playground)
 
 Exit status
   0  the command succeeded

@@ -315,7 +315,7 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/pgcm/nodes/NAME',
     about:
       'Each `pgcm supervise` that runs beside PostgreSQL writes this key, with a lease of 10 seconds. The key is for other programs: ' +
-      'pgcm does not read it, and works without it if its etcd role has no right to the key.',
+      'pgcm does not read it, and works without it if its etcd role has no permission for the key.',
     record: nodeState,
   },
   {
@@ -331,7 +331,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'The report of a switchover',
     where: '/pgcm/history/STARTED-ID',
     about:
-      '`pgcm failover` writes a report when it ends, even if it has failed. It writes no report to etcd if it never acquired the ' +
+      '`pgcm failover` writes a report when it ends, even if it failed. It writes no report to etcd if it never acquired the ' +
       'failover lock. pgcm keeps the newest 100 reports in etcd. `pgcm history --json` prints all of them. `pgcm failover --json` prints the ' +
       'report of its own run.',
     record: switchoverReport,
@@ -412,8 +412,8 @@ You upgrade one host at a time, so older and newer builds of pgcm share their da
 | the record of who may be promoted | in its field \`format\`, but format 1 omits the field, because the first resource agent rejects it |
 | the maintenance key | plain text is format 1. A later format would be JSON with the field \`format\`. |
 | the address of the primary | nowhere: it is always a plain IP address |
-| the files in \`agent-state-dir\` | in the file \`format\` in that folder, as a number |
-| a follower's \`follower/record.json\` in that folder | in its field \`pgcm_follower\` |
+| the files in \`agent-state-dir\` | in the file \`format\` in that directory, as a number |
+| a follower's \`follower/record.json\` in that directory | in its field \`pgcm_follower\` |
 | a recovery kit | in its field \`pgcm_recovery_kit\`. A kit with a key file has format 2. |
 | \`pgcm-site.json\`, \`pgcm-successor.json\`, \`pgcm-departed.json\` and \`pgcm-heartbeat-HOST\` in a repository | in their fields \`pgcm_site\`, \`pgcm_successor\`, \`pgcm_departed\` and \`pgcm_heartbeat\` |
 
@@ -421,7 +421,7 @@ A release that only adds fields or files keeps the format. It raises the format 
 
 - **Unknown fields are kept.** When pgcm rewrites a record, it keeps the fields that it does not know, also nested ones.
   Keys with a lease are the exception: they describe a running process, which writes all their fields itself.
-- **An operation with an unknown kind, phase or flag is not run.** A host that takes it ends it, and names what it does
+- **An operation with an unknown kind, phase or flag is not run.** A host that takes it cancels it, and names what it does
   not know. Hosts of 0.3.0 and earlier ignore an unknown flag.
 - **Data of a newer format is never overwritten or deleted,** not even by \`pgcm adopt\` or \`pgcm cleanup\`. The log and
   \`pgcm status\` name the key, and the host on which you must upgrade pgcm. PostgreSQL keeps running. A host that cannot

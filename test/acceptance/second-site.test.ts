@@ -170,10 +170,10 @@ describe('a clone and a second site', () => {
     const before = await stored();
     const old = databaseHosts.slice(1);
     await Promise.all(old.map((host) => hosts.start(host)));
-    await untilStatus('pg02', /far1 took over/);
+    await untilStatus('pg02', /far1 replaced this cluster/);
     await run('pg02', 'pgcm config set work_mem=9MB --force');
-    await fails('pg02', 'pgcm backup now --full', /far1 took over/);
-    await fails('pg02', 'pgcm restore --to latest --yes --force', /far1 took over/);
+    await fails('pg02', 'pgcm backup now --full', /far1 replaced this cluster/);
+    await fails('pg02', 'pgcm restore --to latest --yes --force', /far1 replaced this cluster/);
     assert.equal(await stored(), before);
     await Promise.all(old.map((host) => hosts.kill(host)));
   });

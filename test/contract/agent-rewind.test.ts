@@ -51,7 +51,9 @@ describe('how pgcm repairs a member that cannot stream from the primary', () => 
   const explains = async (member: AgentMember, parameters: Parameters): Promise<void> => {
     member.parameters = parameters;
     await member.run('monitor');
-    await member.logs(/To let pgcm take a base backup .* --resource pgsql --set-parameter rebuild --parameter-value yes/);
+    await member.logs(
+      /To let pgcm take a base backup .* --resource pgsql --set-parameter rebuild --parameter-value yes/,
+    );
   };
 
   it('the member is rewound, even if it started while etcd was down', async () => {

@@ -64,7 +64,10 @@ describe("the check of a follower's host", () => {
       'session_preload_libraries',
       'lc_time',
     ])
-      assert.match(await verdict({ [name]: 'absent' }), new RegExp(`cannot become a cluster.*${name}.*absent`));
+      assert.match(
+        await verdict({ [name]: 'absent' }),
+        new RegExp(`cannot become a cluster.*${name}.*absent`),
+      );
     assert.match(await verdict({}, { main: `include '/absent.conf'` }), /absent\.conf/);
     assert.match(await verdict({}, { altered: `ssl_ca_file = 'absent'` }), /absent/);
   });

@@ -92,7 +92,7 @@ describe('the check of an import, and its script', () => {
     assert.ok(starts > 0 && starts < 6, `the stream has begun ${starts} times for 6 tables`);
     assert.equal(/all replication slots are in use/.exec(pair.source.log())?.[0], undefined);
     assert.match(said, /^done.*1 at a time instead of 2/s);
-    assert.doesNotMatch(said, /has failed/);
+    assert.doesNotMatch(said, /failed/);
     assert.match(await pair.run('switch', 'one-way'), /^done/);
     await writing;
     pair.assertEqualDumps();

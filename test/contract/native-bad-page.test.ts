@@ -63,7 +63,10 @@ describe('the advice for a bad page on the primary', () => {
     await spoilPrimary();
     assert.notEqual((await site.cluster.member('pg01').pgcm('rebuild', 'pg03')).status, 0);
     await site.cluster.isComplete();
-    assert.match(await problems(), /pg01: the data has a bad page.*in a base backup for pg03, .* in file .*base/);
+    assert.match(
+      await problems(),
+      /pg01: the data has a bad page.*in a base backup for pg03, .* in file .*base/,
+    );
     assert.deepEqual([passesCheck('pg01'), passesCheck('pg02')], [false, true]);
     await isFound();
     assert.match(await problems(), /in the database postgres.*pgcm failover --to pg0[23].*pgcm rebuild pg01/);

@@ -99,7 +99,7 @@ describe('a follower on the day it is needed', () => {
     );
     await archive();
     await answers(`SELECT bool_or(NOT granted) FROM pg_locks`, true);
-    await says(new RegExp(`Behind +[1-9].*Position +${String(await read(POSITION))}`, 's'));
+    await says(new RegExp(`Behind +[1-9].*LSN +${String(await read(POSITION))}`, 's'));
     await read('SELECT pg_wal_replay_pause()');
     await reader.end();
     await answers(IS_PAUSED, true);

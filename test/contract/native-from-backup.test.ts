@@ -134,7 +134,7 @@ describe('a new cluster from the backups of an old one', () => {
       assert.deepEqual(admitted, [true, false, false]);
     }
     const system = String(await first.ask('SELECT system_identifier::text FROM pg_control_system()'));
-    await assert.rejects(requireNoSuccessor(files, { system, timeline: 2 }, signal), /took over/);
+    await assert.rejects(requireNoSuccessor(files, { system, timeline: 2 }, signal), /replaced this cluster/);
     await pgcm(first, 0, 'backup', 'now');
     assert.match((await first.pgcm('status')).stdout, /notifications are off/);
     await pgcm(first, 0, 'notify', 'off');

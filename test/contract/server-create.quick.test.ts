@@ -70,7 +70,8 @@ describe('creating a database cluster', () => {
     await assert.rejects(
       create({ ...member.options, dataDirectory: join(forbidden, '17', 'main') }, never),
       (e) =>
-        hasCode(e, 'refused') && /forbidden\/17\/main does not exist.*create an empty directory/.test(e.message),
+        hasCode(e, 'refused') &&
+        /forbidden\/17\/main does not exist.*create an empty directory/.test(e.message),
     );
   });
 

@@ -81,7 +81,7 @@ it('a takeover stops the backups of the old cluster, but not those of the new on
   const old = { system: '1', timeline: 3 };
   await requireNoSuccessor(files, old, never);
   await announceSuccessor(files, { member: 'far1', system: '1', timeline: 18 }, never);
-  await assert.rejects(requireNoSuccessor(files, old, never), /far1 took over/);
+  await assert.rejects(requireNoSuccessor(files, old, never), /far1 replaced this cluster/);
   await requireNoSuccessor(files, { system: '1', timeline: 18 }, never);
   await requireNoSuccessor(files, { system: '2', timeline: 1 }, never);
 });
@@ -112,5 +112,8 @@ it('a restore does not stop the backups of a cluster that has returned meanwhile
   assert.deepEqual(await succeedIfSilent(files, successor, await signsIn(files, never), never), {
     hasReturned: false,
   });
-  await assert.rejects(requireNoSuccessor(files, { system: '1', timeline: 3 }, never), /new1 took over/);
+  await assert.rejects(
+    requireNoSuccessor(files, { system: '1', timeline: 3 }, never),
+    /new1 replaced this cluster/,
+  );
 });

@@ -411,7 +411,7 @@ describe('supervise as the server of the failover API', () => {
     const later = Array.from({ length: 300 }, () => node.inspect(never));
     for (const found of await Promise.all([first, ...later]))
       assert.deepEqual(found.postgres, postgres.found);
-    assert.match((await impatient).problems.join(), /PostgreSQL/);
+    assert.match((await impatient).problems.join(), /the database server/);
     // The 300 callers share the answer of a second inspection, which began after their requests.
     assert.deepEqual([asked, most], [2, 1]);
     assert.deepEqual((await node.inspect(never)).problems, []);

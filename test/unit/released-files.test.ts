@@ -37,7 +37,7 @@ describe('the files of release 07611097', () => {
     };
     await assert.rejects(
       requireNoSuccessor(files, { system: '7431', timeline: 1 }, signal),
-      /far1 took over/,
+      /far1 replaced this cluster/,
     );
     await requireNoSuccessor(files, { system: '7431', timeline: 17 }, signal);
   });

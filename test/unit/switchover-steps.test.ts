@@ -472,7 +472,12 @@ describe('what the steps announce', () => {
     [catchUp, true, {}, /4s until pg02 is synchronous/],
     [pause, false, {}, /^wait at most 30s for a quiet moment; .*\(app01\).* at most 25s$/],
     [pause, false, { force: true, pauseExpiry: 'never' }, /^pause .* no time limit$/],
-    [pause, false, { quietTimeout: 0, terminateBlockers: 2_000 }, /^terminate transactions older than 2s; pause/],
+    [
+      pause,
+      false,
+      { quietTimeout: 0, terminateBlockers: 2_000 },
+      /^terminate transactions older than 2s; pause/,
+    ],
     [migrate, false, {}, /from pg01 to pg02.* 8s$/],
     [release, false, {}, /at pg02$/],
     [rejoin, false, {}, /^bring pg01 back.* 3s$/],

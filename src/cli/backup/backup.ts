@@ -171,7 +171,7 @@ async function verify(given: Given): Promise<number> {
   if (newsOf(known).state?.backups[0] === undefined)
     throw new PgcmError('refused', 'there is no backup yet. Run: pgcm backup now');
   if (context.config['dry-run'])
-    return done(given, 'a standby would restore the newest backup into a scratch directory, and check it', '');
+    return done(given, 'a standby would restore the newest backup into a scratch directory and check it', '');
   const last = (await ask(context, given, { kind: 'verify', isFull: false }))?.verified?.last;
   const what = `${last?.member ?? ''} has restored the backup ${last?.label ?? ''}, replayed the WAL and checked the data`;
   return done(given, `${what} in ${Math.ceil((last?.elapsed ?? 0) / 1_000)} s`, last?.problem ?? '');

@@ -49,7 +49,7 @@ export async function watchOperation(
         );
       }
     }
-    stderr.write(`The operation goes on. To watch it: pgcm operations ${id}. To cancel it: pgcm cancel ${id}\n`);
+    stderr.write(`The operation goes on. To watch it: pgcm operations ${id}. To cancel: pgcm cancel ${id}\n`);
     throw signal.reason;
   } finally {
     ended.abort();

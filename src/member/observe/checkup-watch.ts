@@ -188,11 +188,8 @@ export function checkupMetrics({ checkups }: Source): readonly Metric[] {
       'How long the oldest WAL file has waited for the archive.',
       () => queues().map(([name, queue]) => [name, queue && queue.age / 1_000]),
     ),
-    gaugeBy(
-      'queue',
-      'pgcm_archive_failing',
-      'Whether the last attempt to archive a WAL file failed.',
-      () => queues().map(([name, queue]) => [name, queue && queue.error !== undefined]),
+    gaugeBy('queue', 'pgcm_archive_failing', 'Whether the last attempt to archive a WAL file failed.', () =>
+      queues().map(([name, queue]) => [name, queue && queue.error !== undefined]),
     ),
     gaugeBy(
       'disk',

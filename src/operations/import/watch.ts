@@ -90,7 +90,7 @@ export async function troubleOf(
 async function gapsIn(cluster: ImportServer, database: string): Promise<readonly string[]> {
   if (!(await hasRecords(cluster, database))) return [];
   const differing = await differingTables(cluster, database);
-  if (differing.length > 0) return [`the import of ${database} differs from the source in ${some(differing)}`];
+  if (differing.length > 0) return [`the imported ${database} differs from the source in ${some(differing)}`];
   const isInDoubt = (await doubtfulTables(cluster, database)).length > 0;
   return isInDoubt
     ? [`the import of ${database} may lack changes from just before the cluster's primary has moved`]

@@ -165,7 +165,7 @@ function neededElsewhere({ settings, lines, tablespaces, files, place }: Existin
     ),
     ...some(
       tablespaces,
-      (all) => `${before} create these directories for tablespaces on it, empty and owned by postgres: ${all}`,
+      (all) => `${before} create these tablespace directories on it, empty and owned by postgres: ${all}`,
     ),
     ...some(
       itemsOf(settings['shared_preload_libraries'] ?? ''),

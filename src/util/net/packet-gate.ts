@@ -158,7 +158,6 @@ function startNft(): WaitingNft {
   return async (commands) => {
     for (const handle of handles) handle.ref();
     child.stdin.end(commands);
-    if ((await status) !== 0)
-      throw new PgcmError('unsupported', `nft failed: ${said.trim().slice(0, 200)}`);
+    if ((await status) !== 0) throw new PgcmError('unsupported', `nft failed: ${said.trim().slice(0, 200)}`);
   };
 }

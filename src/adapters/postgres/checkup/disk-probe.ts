@@ -124,9 +124,7 @@ export class ForkingDiskProbe implements DiskProbe {
       cwd: '/',
     });
     child.on('error', (error) => this.#end(child, error.message));
-    child.on('exit', (status, signal) =>
-      this.#end(child, `it exited with ${signal ?? `status ${status}`}`),
-    );
+    child.on('exit', (status, signal) => this.#end(child, `it exited with ${signal ?? `status ${status}`}`));
     child.stdin?.on('error', () => undefined);
     if (child.stdout)
       createInterface(child.stdout).on('line', (line) => {

@@ -26,6 +26,6 @@ export async function endIdleSessions(
     const rows = await connection.query(END_IDLE, [left, idleFor]);
     left = rows.filter((row) => row['ended'] !== true).map((row) => Number(row['pid']));
     if (left.length === 0 || monotonic() >= end) return left;
-    if ((await sleep(INTERVAL, signal)) === 'aborted') throw abortError(signal, 'terminating the idle sessions');
+    if ((await sleep(INTERVAL, signal)) === 'aborted') throw abortError(signal, 'terminating idle sessions');
   }
 }

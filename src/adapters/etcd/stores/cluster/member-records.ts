@@ -66,9 +66,7 @@ const reportFields = sparse({
   ),
   streams: flag('Whether the member is a standby that receives WAL.'),
   record: count('The timeline in the newest entitlement record that the member has seen.'),
-  position: position(
-    'The LSN of the standby when it last lost contact with the primary, or 0/0 if unknown.',
-  ),
+  position: position('The LSN of the standby when it last lost contact with the primary, or 0/0 if unknown.'),
   wal_end: position(
     'While there is no primary: where the last complete WAL record of this entitled member ends, or 0/0 if it cannot be promoted. Omitted until it has read its WAL files.',
   ).optional(),
@@ -81,7 +79,7 @@ const reportFields = sparse({
     'The commits that the primary lacks, and for which the member keeps its data. Otherwise omitted.',
   ).optional(),
   stopped_copy: text(1_000, 'Why the member has given up its base backup. Otherwise omitted.').optional(),
-  bad_page: text(300, "The primary's page at which that base backup has stopped. Otherwise omitted.").optional(),
+  bad_page: text(300, "The primary's page where that base backup stopped. Otherwise omitted.").optional(),
   asks: count(
     'A member that cannot reach the primary asks through etcd whether the primary is alive. Such a question is a liveness check. This field is the sequence number of the last check that the member has sent, or 0 if it has sent none.',
   ),

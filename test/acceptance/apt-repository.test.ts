@@ -81,7 +81,7 @@ it('apt refuses a changed package, and another key', () => {
 it('a mistake is named, and nothing is written', () => {
   const folder = join(scratch, 'unwritten');
   const mistakes: readonly (readonly [readonly string[], number, RegExp])[] = [
-    [[], 2, /needs both --repository DIRECTORY and --key KEY/],
+    [[], 2, /needs both --repository FOLDER and --key KEY/],
     [['--key', 'missing'], 1, /cannot sign the repository with the key 'missing'/],
     [['--key', 'key'], 1, /Choose one of these keys/],
     [['--key', 'our key', deb('1'), 'missing.deb'], 1, /missing\.deb/],

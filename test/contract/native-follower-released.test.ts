@@ -64,7 +64,10 @@ describe('two sites, of which one has the last release', () => {
     await Promise.all([follower.cluster.primary(), source.cluster.primary()]);
     assert.equal(await follower.host.ask(ROWS), rows);
     const { status, stdout, stderr } = await source.host.pgcm('backup', 'now');
-    assert.match(stdout + stderr, new RegExp(`Failed: ${follower.host.name} took over`));
+    assert.match(
+      stdout + stderr,
+      new RegExp(`Failed: ${follower.host.name} (took over|replaced this cluster)`),
+    );
     assert.equal(status, 5);
     await source.host.crash();
   }

@@ -60,7 +60,7 @@ describe('a query that keeps a standby from streaming', () => {
     const { endedAt, log } = await run({});
     assert.ok(endedAt >= 2_000 && endedAt <= 3_000, String(endedAt));
     const [line, ...more] = log.of(events.blockersTerminated);
-    assert.match(line?.msg ?? '', /commits on pg01 wait.*pid 4711 \(user bi, database shop\)/);
+    assert.match(line?.msg ?? '', /pid 4711 \(user bi, database shop\).*commits on pg01 wait/);
     assert.deepEqual(more, []);
   });
 

@@ -97,7 +97,7 @@ function checkRights() {
   if (missing.length > 0) {
     return missing.map(
       ({ name }) =>
-        `The capability ${name} is missing. This container or sandbox gives root too few rights for a playground.`,
+        `The capability ${name} is missing. This container or sandbox gives root too few permissions for a playground.`,
     );
   }
   const probe = attempt('unshare', [
@@ -153,7 +153,7 @@ function checkFileSystems() {
   for (const folder of partsOfRoot) {
     if (existsSync(folder) && mountPoints.has(folder)) {
       problems.push(
-        `${folder} is a separate file system, but a playground needs this folder on the root file system.`,
+        `${folder} is a separate file system, but a playground needs this directory on the root file system.`,
       );
     }
   }

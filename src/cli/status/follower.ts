@@ -45,7 +45,7 @@ export async function followerStatus(stateDirectory: string): Promise<LiveConten
     `Follows      ${location}${delay > 0 ? `, with a delay of ${spanText(delay)}` : ''}`,
     `Behind       ${describeLag(behind)}`,
     `Would lose   ${describeLoss(unarchived)}`,
-    `LSN${position ?? 'unknown'}`,
+    `LSN          ${position ?? 'unknown'}`,
     `Last commit  ${lastCommitAt ?? 'none replayed since the backup'}`,
     `Read it      runuser -u postgres -- psql -h ${files.folder} -p 5432 DATABASE`,
   ];

@@ -226,7 +226,7 @@ export const healthGroup = {
       means:
         'A base backup of the primary failed twice in the same way. It is a note if the member streams with its old data.',
       risk: 'The member gets no new data. The cause may be on the primary.',
-      cure: 'Read the error in the finding, and see "A copy fails" in the manual.',
+      cure: 'Read the error in the finding, and see "A base backup fails" in the manual.',
       see: ['disks.md'],
     },
     'outdated-report': {
@@ -239,7 +239,7 @@ export const healthGroup = {
         "The checks failed on this member, or pgcm's role lacks the privileges. It is a problem only if pgcm runs PostgreSQL.",
       risk: 'Other problems of this member stay hidden.',
       cure: 'Remove the cause that the finding names, or grant the privileges.',
-      see: ['reference/findings.md#rights-for-the-checks'],
+      see: ['reference/findings.md#privileges-for-the-checks'],
     },
     'archive-failing': {
       means:

@@ -61,7 +61,8 @@ export async function lateProof(stage: Stage): Promise<void> {
   const [absent] = await blackout(stage, world.chance(0.5) ? stage.primary : successor(stage));
   await stage.until(() => ledger.stranded !== undefined, 'the cluster starts without the absent member');
   stage.endFaults();
-  await stage.moment(new RegExp(`${absent?.name ?? ''} has \\d+ commits? that the cluster lacks`));
+  // A log has only the sentence, which PGCM_UNWORDED replaces by its code.
+  await stage.moment(new RegExp(`${absent?.name ?? ''} (has \\d+ commits? that the cluster lacks|.*commits-kept)`));
   // Neither a reboot nor an ordinary change of the primary ends that.
   stage.powerOff(world.oneOf(cluster.members).host);
   stage.endFaults();

@@ -73,6 +73,6 @@ export const checkups = findings({
     'checkup-failed': (v: { error: ForeignText }) => [`pgcm could not check the configuration, the archive and the slots: ${v.error.text}`,
       'if this lasts, see the log of PostgreSQL'],
     'checkup-denied': (v: { denied: Names }) => [`pgcm's role may not read ${v.denied.join(', ')}, so errors in the configuration files can go unnoticed`,
-      'see "Rights for the checks" in docs/reference/findings.md'],
+      'see "Privileges for the checks" in docs/reference/findings.md'],
   },
 });

@@ -70,7 +70,7 @@ export const memberFinding = findings({
     ],
   },
   'copy-stopped': {
-    'member-copy-stopped': ({ why }: Because) => [why.text, 'see "A copy fails" in docs/disks.md'],
+    'member-copy-stopped': ({ why }: Because) => [why.text, 'see "A base backup fails" in docs/disks.md'],
   },
   'no-sync-standby': {
     'primary-is-only-member': ({ isNative }: { isNative: boolean }) => [

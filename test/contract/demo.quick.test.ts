@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { readdirSync, readlinkSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { packageFile } from '../../src/util/files/package-root.js';
+import type { PageAnswer } from '../../src/web/view.js';
 import { eventually } from '../support/eventually.js';
 import { becomeServerUser } from './server-process.js';
 
@@ -64,11 +65,15 @@ describe('npm run demo', () => {
     const [, folder = ''] = /^ +(\/tmp\/pgcm-demo-\w+)\/stop$/m.exec(demo.output) ?? assert.fail(demo.output);
     const run = (command: string, ...args: readonly string[]): string =>
       execFileSync(`${folder}/${command}`, args, { encoding: 'utf8', stdio: 'pipe' });
-    assert.match(run('pgcm', 'status'), /All is well/);
+    assert.equal((JSON.parse(run('pgcm', 'status', '--json')) as { well: boolean }).well, true);
     assert.equal(run('psql', '-Atc', 'SELECT count(*) > 0 FROM demo').trim(), 't');
     const [page] = /http:\/\/127\.[\d.]+:\d+\//.exec(demo.output) ?? assert.fail(demo.output);
-    const state = async (): Promise<string> => (await fetch(`${page}page/state`)).text();
-    await eventually(async () => (await state()).includes('All is well'), { limit: 60_000, every: 200 });
+    const state = async (): Promise<PageAnswer> =>
+      (await (await fetch(`${page}page/state`)).json()) as PageAnswer;
+    await eventually(async () => (await state()).view?.verdict.level === 'well', {
+      limit: 60_000,
+      every: 200,
+    });
     run('stop');
     assert.deepEqual(remains(), []);
   });

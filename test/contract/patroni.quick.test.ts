@@ -39,8 +39,7 @@ describe('a real Patroni', () => {
     assert.deepEqual((await manager.inspect(never)).obstacles, []);
     const stranger = Patroni.create({ ...servers.config(), 'patroni-user': '' }, new FakeLog());
     const [found] = (await stranger.inspect(never)).obstacles;
-    assert.equal(found?.kind, 'no-access');
-    assert.match(found.wayOut, /patroni-password-file/);
+    assert.deepEqual([found?.kind, found?.code], ['no-access', 'patroni-wrong-login']);
   });
 
   it('reports what a switchover needs to know about each PostgreSQL', async () => {

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { Readable } from 'node:stream';
+import { switchoverReport } from '../../src/adapters/etcd/stores/switchover/history-store.js';
 import { temporaryFile } from '../support/config.js';
 import { eventually } from '../support/eventually.js';
 
@@ -134,7 +135,7 @@ describe('the program', () => {
     const at = `127.0.0.1:${(silent.address() as AddressInfo).port}`;
     try {
       const child = start([
-        ...['failover', '--etcd-endpoints', `http://${at}`, '--failover-api-endpoints', at],
+        ...['failover', '--json', '--etcd-endpoints', `http://${at}`, '--failover-api-endpoints', at],
         ...['--health-check-timeout', '30s', '--etcd-timeout', '30s', '--etcd-dial-timeout', '30s'],
       ]);
       const result = ended(child);
@@ -145,7 +146,11 @@ describe('the program', () => {
       child.kill('SIGTERM');
       const { code, signal, stderr } = await result;
       assert.deepEqual([code, signal], [143, null], stderr);
-      assert.match(report, /SIGTERM: no client was paused, and the primary was not moved/);
+      const end = switchoverReport.parse(Buffer.from(report), '');
+      assert.deepEqual(
+        [end.code, end.status, end.pause, end.steps.map(({ name }) => name)],
+        ['switchover-interrupted', 143, 0, ['check']],
+      );
     } finally {
       for (const socket of connections) socket.destroy();
       silent.close();

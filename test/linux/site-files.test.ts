@@ -12,6 +12,7 @@ import {
 } from '../../src/checks/certificate-ends.js';
 import { siteCertificateSteps } from '../../src/cli/setup/site-certificate.js';
 import { afterShutdown } from '../../src/domain/operations/upkeep.js';
+import { foreign } from '../../src/domain/problems/problem.js';
 import { certificateEnds } from '../../src/operations/upkeep/certificate-ends.js';
 import { copySiteCertificate, siteWish } from '../../src/setup/certificates/site-certificate.js';
 import { places } from '../../src/setup/places.js';
@@ -19,6 +20,7 @@ import type { Access, System } from '../../src/setup/system.js';
 import { holderOf, type VipState } from '../../src/setup/vip/state.js';
 import { readServerChain } from '../../src/util/crypto/server-chain.js';
 import { Company, type Issued } from '../support/company.js';
+import { assertFound } from '../support/found.js';
 
 export const needsRealTime = 'openssl dates the certificates';
 
@@ -206,14 +208,22 @@ describe("a company's certificate for clients", () => {
     const certificates = await certificateEnds(disk, undefined);
     const ends = certificates.map((one) => ({ ...one, host: 'pg01' }));
     assert.deepEqual(expiryProblems(ends, Date.now() + 29 * DAY), []);
-    assert.match(expiryProblems(ends, Date.now() + 31 * DAY)[0]?.text ?? '', /for clients on pg01 expires/);
+    assertFound(expiryProblems(ends, Date.now() + 31 * DAY), [
+      'certificate-expires',
+      ['pg01'],
+      { kind: 'clients' },
+    ]);
 
     const good = { name: 'pg01', certificates, old: [], stage: '', problem: '', keys: [] };
     const bad = hostReport.parse(
       Buffer.from(hostReport.stored({ ...good, clientTlsProblem: 'cut off' }, undefined)),
       '',
     );
-    assert.match(siteFileProblems([bad])[0]?.text ?? '', /^pg01 keeps .*: cut off/);
+    assertFound(siteFileProblems([bad]), [
+      'site-certificate-unusable',
+      ['pg01'],
+      { error: foreign('cut off') },
+    ]);
     assert.deepEqual(siteFileProblems([good, afterShutdown(bad, { at: '', proxy: 'pg01' })]), []);
   });
 
@@ -244,10 +254,10 @@ describe("a company's certificate for clients", () => {
         certificates: having.includes(name) ? [{ kind: 'clients' as const, expires: '' }] : [],
       }));
       const all = await missingSiteCertificates(hosts, hosts.slice(0, 2), () => Promise.resolve(hasVip));
-      return all.map(({ weight, text }) => `${weight} ${text.slice(0, 4)}`).join();
+      return all.map((one) => `${one.weight} ${one.code} ${one.hosts.join()}`).join();
     };
-    assert.equal(await found(true, 'pg01'), 'forbids pg02');
-    assert.equal(await found(false, 'pg01'), 'notice pg02');
+    assert.equal(await found(true, 'pg01'), 'forbids site-certificate-missing pg02');
+    assert.equal(await found(false, 'pg01'), 'notice site-certificate-missing pg02');
     assert.equal(await found(true, 'pg01', 'pg02'), '');
     assert.equal(await found(true, 'app'), '');
   });

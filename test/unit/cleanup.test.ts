@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
+import { clusterFinding } from '../../src/domain/problems/switchover/cluster.js';
 import type { CleanupContext, CleanupLine } from '../../src/operations/switchover/cleanup/context.js';
 import { runCleanup } from '../../src/operations/switchover/cleanup/cleanup.js';
 import { describeError, PgcmError } from '../../src/domain/errors.js';
@@ -305,9 +306,7 @@ describe('pgcm cleanup', () => {
     runDied();
     deaf = true;
     const left = await clean();
-    assert.deepEqual(left, [
-      'the cluster manager still has a request to move the primary, left by switchover dead-run',
-    ]);
+    assert.deepEqual(left, [clusterFinding('leftover-move', [], { run: 'dead-run' }).text]);
   });
 });
 

@@ -31,7 +31,7 @@ import { reading } from '../../src/setup/programs/etcd.js';
 import type { System } from '../../src/setup/system.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { memoryEtcd } from '../fakes/memory-etcd.js';
-import { leftovers, never as signal, nothing, run } from '../fakes/switchover-run.js';
+import { assertRefused, leftovers, never as signal, nothing, run } from '../fakes/switchover-run.js';
 import { check } from '../../src/operations/switchover/steps/check.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { EtcdKeys } from '../simulation/fakes/etcd-keys.js';
@@ -203,10 +203,10 @@ describe('a switchover', () => {
 
   it('gives its lock back at once to a job that has begun since its first check', async () => {
     const cluster = new FakeCluster();
-    const { status, message, elapsed } = await beside(cluster, () => (cluster.locked ? busy : idle));
-    assert.deepEqual([status, leftovers(cluster)], [3, nothing]);
-    assert.match(message, /pg01 reboots/);
-    assert.ok(elapsed < 1_000);
+    const report = await beside(cluster, () => (cluster.locked ? busy : idle));
+    assert.deepEqual([report.status, leftovers(cluster)], [3, nothing]);
+    assertRefused(report, { code: 'job-before-switchover', id: 'turn-pg01' });
+    assert.ok(report.elapsed < 1_000);
   });
 
   it('waits for a job that is about to end', async () => {

@@ -4,16 +4,17 @@ import { statusFindings } from '../../src/checks/findings/all.js';
 import { pauseFindings } from '../../src/checks/findings/proxies.js';
 import { UNSAVED, type Failure, type ProxyRehearsal } from '../../src/domain/checks/rehearsal.js';
 import { foreign } from '../../src/domain/problems/problem.js';
+import { switchoverResult } from '../../src/domain/problems/switchover/results.js';
 import { dryRun } from '../../src/operations/switchover/dry-run.js';
 import { examine } from '../../src/operations/switchover/examine.js';
 import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
 import { switchOverOrBack } from '../../src/operations/switchover/way-back.js';
 import { proxyOf } from '../fakes/proxies.js';
-import { leftovers, never, nothing, sigint } from '../fakes/switchover-run.js';
+import { errorsOf, leftovers, never, nothing, sigint } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { assertFound } from '../support/found.js';
 import { useVirtualTime } from '../support/virtual-time.js';
-import type { Finding } from '../../src/domain/checks/finding.js';
+import { describeFinding, type Finding } from '../../src/domain/checks/finding.js';
 
 useVirtualTime({ limit: 60_000 });
 
@@ -140,12 +141,13 @@ describe('the rehearsal after the move', () => {
 
   it('moves the primary back if clients cannot use the new one, and reports no success', async () => {
     breaksAfterMove([shutOut('pg02')]);
-    const { status, message } = await run();
-    assert.deepEqual([status, cluster.primary], [5, 'pg01']);
-    assert.match(
-      message,
-      /clients cannot use it: verify: pg02: .*; pgcm has moved the primary back to pg01$/,
+    const report = await run();
+    assert.deepEqual(
+      [report.status, report.code, cluster.primary],
+      [5, 'switchover-target-unusable', 'pg01'],
     );
+    assert.match(errorsOf(report), /^verify: pg02: /);
+    assert.match(report.message, /; pgcm has moved the primary back to pg01$/);
     assert.deepEqual(
       cluster.reports.map(({ to, outcome }) => [to?.name, outcome]),
       [
@@ -182,9 +184,19 @@ describe('the rehearsal after the move', () => {
       ...found,
       postgres: postgres && { ...postgres, receiving: false },
     }));
-    const { status, message } = await run();
+    // The report of the way back is not returned, so its findings come from its context.
+    let last = cluster.context();
+    const steps = switchoverSteps.map((step): typeof step => ({
+      ...step,
+      run: (context, signal) => step.run((last = context), signal),
+    }));
+    const { status, message } = await switchOverOrBack(last, { signal: never, of: () => sigint }, steps);
     assert.deepEqual([status, cluster.primary], [5, 'pg02']);
-    assert.match(message, /tried to move the primary back to pg01: .*receives no WAL/);
+    const refusals = last.findings.filter(({ weight }) => weight === 'forbids');
+    assertFound(refusals, ['target-not-receiving', ['pg01']]);
+    const error = foreign(refusals.map(describeFinding).join());
+    const why = switchoverResult('switchover-refused', [], { step: 'check', error }).text;
+    assert.ok(message.endsWith(`tried to move the primary back to pg01: ${why}`), message);
   });
 
   it('with --force, the primary moves and stays, but that is no success', async () => {

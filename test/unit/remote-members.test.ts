@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { clusterStatus } from '../../src/checks/status.js';
 import { RemoteSite } from '../fakes/remote-site.js';
+import { assertHas, assertRefused, errorsOf } from '../fakes/switchover-run.js';
 import { eventually, stays } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -69,9 +70,9 @@ describe('two supervise processes for one Patroni cluster', () => {
       JSON.stringify(body ?? '').includes('candidate')
         ? [412, 'no good candidates have been found']
         : undefined;
-    const { outcome, message } = await site.failover();
-    assert.equal(outcome, 'rolled-back', message);
-    assert.match(message, /no good candidates/);
+    const report = await site.failover();
+    assert.equal(report.outcome, 'rolled-back', report.message);
+    assert.match(errorsOf(report), /no good candidates/);
     assert.ok(site.cluster.deeds.includes('resume app01 10.77.0.11'));
     assert.equal(site.cluster.paused.size, 0);
   });
@@ -90,7 +91,10 @@ describe('two supervise processes for one Patroni cluster', () => {
       status.certificates.map(({ host }) => host),
       ['app01:8080', 'app02:8080'],
     );
-    assert.match(status.wrong.join('\n'), /the certificate of app01:8080 expires on 2026-01-10/);
+    assertHas(
+      status.findings.filter(({ weight }) => weight !== 'notice'),
+      { code: 'certificate-expires', hosts: ['app01:8080'], kind: 'host', expires: /^2026-01-10/ },
+    );
   });
 
   it('complete a switchover even if one supervise dies halfway through', async () => {
@@ -114,9 +118,13 @@ describe('two supervise processes for one Patroni cluster', () => {
   it('keep clients waiting while the switchover request is still pending in Patroni', async () => {
     let end = (): void => undefined;
     site.patroni.onSwitchover = () => new Promise((resolve) => (end = resolve));
-    const { outcome, message } = await site.failover({ moveTimeout: 300, promoteTimeout: 300 });
-    assert.equal(outcome, 'failed-after-move', message);
-    assert.match(message, /pg01 accepts writes, but .* may still move the primary/);
+    const report = await site.failover({ moveTimeout: 300, promoteTimeout: 300 });
+    assert.deepEqual(
+      [report.outcome, report.code],
+      ['failed-after-move', 'switchover-in-doubt'],
+      report.message,
+    );
+    assert.match(errorsOf(report), /pg01 accepts writes, but .* may still move the primary/);
     assert.equal(site.cluster.paused.size, 1);
     end();
   });
@@ -148,7 +156,8 @@ describe('two supervise processes for one Patroni cluster', () => {
     site.patroni.member('pg03').isSilent = true;
     const refused = await site.failover({ healthCheckTimeout: 3_000 });
     assert.equal(refused.outcome, 'refused', refused.message);
-    assert.match(refused.message, /pg03: this standby is connected.*--force/);
+    assertRefused(refused, { code: 'spare-standby-hangs', hosts: ['pg03'] });
+    assert.match(errorsOf(refused), /--force$/);
     assert.equal((await site.failover({ healthCheckTimeout: 3_000, force: true })).outcome, 'done');
   });
 

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { statusFindings } from '../../src/checks/findings/all.js';
+import type { Finding } from '../../src/domain/checks/finding.js';
 import type { OpenTransaction } from '../../src/domain/checks/inspection.js';
+import { foreign } from '../../src/domain/problems/problem.js';
 import { SESSION_MARK, type SessionUse } from '../../src/domain/routing/session-use.js';
 import type { ProxyState } from '../../src/domain/cluster/switchover.js';
 import { describeDryRun, dryRun } from '../../src/operations/switchover/dry-run.js';
@@ -12,12 +14,18 @@ import { proxyOf } from '../fakes/proxies.js';
 import { assertHas, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 import { eventually, stays } from '../support/eventually.js';
+import { assertFound, type Expected } from '../support/found.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { Statement } from '../../src/domain/checks/statements.js';
 
 useVirtualTime();
 
 const SESSION = 4711;
+
+function assertNotice(all: readonly Finding[], expected: Expected): void {
+  assertFound(all, expected);
+  assert.equal(all[0]?.weight, 'notice');
+}
 
 /** A transaction that grows older, as a real one does. */
 function transaction(age: number, pid = SESSION): OpenTransaction {
@@ -129,19 +137,18 @@ describe('a switchover with clients on the session endpoint', () => {
 
   it('says in the dry run how many sessions it closes', async () => {
     const cluster = await withSessions();
-    const text = describeDryRun(
-      await dryRun(cluster.context(), switchoverSteps, new AbortController().signal),
-    );
+    const plan = await dryRun(cluster.context(), switchoverSteps, new AbortController().signal);
+    const closing = plan.findings.filter(({ kind }) => kind === 'sessions');
+    assertNotice(closing, ['switchover-closes-sessions', ['app01'], { sessions: 2, proxies: ['app01'] }]);
+    const text = describeDryRun(plan);
     assert.match(text, /pause: .*then close 2 sessions/);
-    assert.match(text, /notice: a switchover closes 2 sessions of the session endpoint \(on app01\)/);
+    assert.ok(text.includes(`notice: ${closing[0]?.text}`), text);
   });
 });
 
 describe('pgcm status about the ways to connect', () => {
-  const found = async (cluster: FakeCluster, wanted: string): Promise<readonly string[]> =>
-    statusFindings((await healthyFacts(cluster)).facts, () => true)
-      .filter(({ kind }) => kind === wanted)
-      .map(({ weight, text, wayOut }) => `${weight}: ${text} (${wayOut})`);
+  const found = async (cluster: FakeCluster, wanted: string): Promise<readonly Finding[]> =>
+    statusFindings((await healthyFacts(cluster)).facts, () => true).filter(({ kind }) => kind === wanted);
 
   it('names the role and the application of a pooled client that needs a session, and no other client', async () => {
     const cluster = await clusterWith({ backends: { pooled: [1, 2], sessions: [3] } });
@@ -154,33 +161,38 @@ describe('pgcm status about the ways to connect', () => {
     });
     const sessionUses = [use(1, 'jobs'), use(2, 'jobs'), use(3, 'session'), use(4, 'direct')];
     cluster.inspections.set('pg01', (node) => ({ ...node, checkup: checkupWith({ sessionUses }) }));
-    const [only, ...others] = await found(cluster, 'needs-session');
-    assert.match(
-      only ?? '',
-      /^notice: .*role app, database shop, application jobs\) has run LISTEN.*session endpoint/,
-    );
-    assert.deepEqual(others, []);
+    assertNotice(await found(cluster, 'needs-session'), [
+      'pooled-session-feature',
+      [],
+      { ...use(1, 'jobs') },
+    ]);
   });
 
   it('names a dump through the pooled endpoint after it has ended', async () => {
     const pooledTools = [{ user: 'app', database: 'shop', application: 'pg_dump' }];
-    const [text] = await found(await clusterWith({ pooledTools }), 'needs-session');
-    assert.match(text ?? '', /^notice: pg_dump \(role app, database shop\).* of app01 .*session endpoint/);
+    assertNotice(await found(await clusterWith({ pooledTools }), 'needs-session'), [
+      'pooled-tool',
+      ['app01'],
+      { user: 'app', database: 'shop', application: 'pg_dump' },
+    ]);
   });
 
-  it('names the role whose LISTEN or lock the reset has found, and the port to use', async () => {
+  it('names the role whose LISTEN or lock the reset has found', async () => {
     const pooledTools = [{ user: 'app', database: 'shop', application: SESSION_MARK }];
-    const [text] = await found(await clusterWith({ pooledTools }), 'needs-session');
-    assert.match(
-      text ?? '',
-      /^notice: .* on app01 \(role app, database shop\).*LISTEN.*advisory lock.*port 6433/,
-    );
+    assertNotice(await found(await clusterWith({ pooledTools }), 'needs-session'), [
+      'pooled-session-state',
+      ['app01'],
+      { user: 'app', database: 'shop' },
+    ]);
   });
 
-  it('names a session endpoint that refuses further clients, and the file with its limit', async () => {
+  it('names a session endpoint that refuses further clients, and its limit', async () => {
     const cluster = await clusterWith({ endpoints: [{ name: 'session', error: '', fullAt: 50 }] });
-    const [text] = await found(cluster, 'endpoint-full');
-    assert.match(text ?? '', /^notice: the session endpoint .* limit of 50 .*session\.local\.ini/);
+    assertNotice(await found(cluster, 'endpoint-full'), [
+      'endpoint-at-limit',
+      ['app01'],
+      { endpoint: 'session', limit: 50 },
+    ]);
   });
 
   it('names an address for clients that its host lacks', async () => {
@@ -188,36 +200,46 @@ describe('pgcm status about the ways to connect', () => {
       { address: '10.0.0.4', isAbsent: false },
       { address: '172.17.0.11', isAbsent: true },
     ];
-    const [text] = await found(await clusterWith({ listen }), 'absent-address');
-    assert.match(text ?? '', /^notice: [^:]*: 172\.17\.0\.11 on app01 .*pgcm listen/);
+    assertNotice(await found(await clusterWith({ listen }), 'absent-address'), [
+      'listens-on-absent-address',
+      ['app01'],
+      { listening: [{ proxy: 'app01', address: '172.17.0.11' }] },
+    ]);
   });
 
   it('names a database host that lacks the health checks of the others, unless that was chosen', async () => {
-    const noted = async (hosts: Readonly<Record<string, string>>): Promise<string> => {
+    const noted = async (hosts: Readonly<Record<string, string>>): Promise<readonly Finding[]> => {
       const cluster = new FakeCluster();
       for (const [id, address] of Object.entries(hosts))
         cluster.proxies.put({
           ...proxyOf(id),
           listen: address === '' ? undefined : [{ address, isAbsent: false }],
         });
-      return (await found(cluster, 'no-health-checks')).join();
+      return found(cluster, 'no-health-checks');
     };
-    assert.match(
-      await noted({ pg01: '*', pg02: '', pg03: 'localhost' }),
-      /on pg01, but not on pg02 \(.*pgcm listen/,
-    );
-    assert.equal(await noted({ app01: '*', pg01: 'localhost', pg02: '' }), '');
+    assertNotice(await noted({ pg01: '*', pg02: '', pg03: 'localhost' }), [
+      'health-checks-missing',
+      ['pg02'],
+      { open: ['pg01'], unset: ['pg02'] },
+    ]);
+    assertFound(await noted({ app01: '*', pg01: 'localhost', pg02: '' }));
   });
 
-  it('says what an old PgBouncer cannot do, and how to upgrade', async () => {
-    const [text] = await found(await clusterWith({ preparesStatements: false }), 'prepared-statements');
-    assert.match(text ?? '', /^notice: PgBouncer on app01 .*JDBC.*install PgBouncer/);
+  it('names a PgBouncer that cannot pool prepared statements', async () => {
+    assertNotice(await found(await clusterWith({ preparesStatements: false }), 'prepared-statements'), [
+      'cannot-pool-prepared',
+      ['app01'],
+      { proxies: ['app01'] },
+    ]);
     assert.deepEqual(await found(new FakeCluster(), 'prepared-statements'), []);
   });
 
   it('says why a proxy cannot set its packet rule', async () => {
-    const [text] = await found(await clusterWith({ packetRuleError: 'nft is missing' }), 'no-packet-rule');
-    assert.match(text ?? '', /^notice: .*app01 .*nft is missing.*delay-packets/);
+    assertNotice(await found(await clusterWith({ packetRuleError: 'nft is missing' }), 'no-packet-rule'), [
+      'cannot-delay-packets',
+      ['app01'],
+      { proxies: ['app01'], error: foreign('nft is missing') },
+    ]);
     assert.deepEqual(await found(new FakeCluster(), 'no-packet-rule'), []);
   });
 
@@ -226,7 +248,8 @@ describe('pgcm status about the ways to connect', () => {
       { name: 'session', error: 'no socket' },
       { name: 'read-only', error: '' },
     ];
-    const texts = await found(await clusterWith({ endpoints }), 'endpoint-broken');
-    assert.match(texts.join('\n'), /^forbids: the session endpoint .*no socket.*pgcm-pgbouncer@session\)$/);
+    const all = await found(await clusterWith({ endpoints }), 'endpoint-broken');
+    assertFound(all, ['endpoint-fails', ['app01'], { endpoint: 'session', error: foreign('no socket') }]);
+    assert.equal(all[0]?.weight, 'forbids');
   });
 });

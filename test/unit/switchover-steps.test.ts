@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
+import { describeFailures } from '../../src/checks/findings/rehearsal.js';
 import type { NodeInspection } from '../../src/domain/checks/inspection.js';
 import type { Failure } from '../../src/domain/checks/rehearsal.js';
 import { PgcmError } from '../../src/domain/errors.js';
@@ -136,7 +137,7 @@ describe('the step `lock`', () => {
     stage.proxyFailures = () => [{ part: 'clients', member: 'pg02', about: '', why: 'closed' }];
     await stage.outcome(lock);
     assert.deepEqual(order.slice(0, 7), [...stage.names, 'proxy', ...stage.names]);
-    assert.ok(stage.state.findings.some(({ text }) => text.includes('closed')));
+    assertHas(stage.state.findings, { hosts: ['pg02'], by: ['app01'], error: 'closed' });
   });
 
   it('has more time to unlock with slow disks', () => {
@@ -444,7 +445,8 @@ describe('the step `verify`', () => {
     stage.proxyFailures = () => [failure('pg02', 'clients')];
     stage.join('app01');
     await stage.afterMove();
-    await assert.rejects(stage.run(verify), { code: 'refused', message: /proxy app01/ });
+    const found = describeFailures([{ ...failure('pg02', 'clients'), by: 'app01', isProxy: true }]);
+    await assert.rejects(stage.run(verify), { code: 'refused', message: found.map(describeFinding).join() });
   });
 
   it('outlasts the rehearsal of a silent member', async () => {

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { switchoverOptions } from '../../src/cli/switchover/wiring.js';
 import { flagNames } from '../../src/config/options.js';
 import { adapts, describeLimit, extendedBy, multipliedBy } from '../../src/util/time/limits.js';
-import { run } from '../fakes/switchover-run.js';
+import { dataOf, run } from '../fakes/switchover-run.js';
 import { Stage } from '../fakes/switchover-stage.js';
 import { hang } from '../fakes/switchover.js';
 import { load } from '../support/config.js';
@@ -55,8 +55,10 @@ describe('the report of a switchover', () => {
       const { config } = await load({ command: 'failover', flags: { [option]: '4s' } });
       const cluster = new Stage().native();
       cluster.faults.set(call, hang);
-      const { message, steps } = await run(cluster, cluster.context(switchoverOptions(config)));
-      const said = [message, ...steps.map(({ error }) => error)].join('\n');
+      const { findings, steps } = await run(cluster, cluster.context(switchoverOptions(config)));
+      const said = [...findings.map((one) => dataOf(one)['error']), ...steps.map(({ error }) => error)].join(
+        '\n',
+      );
       assert.match(said, new RegExp(`\\ds \\((depends on )?${option}\\)`));
     });
   }

@@ -6,11 +6,13 @@ import { describeFinding, type Finding } from '../../src/domain/checks/finding.j
 import type { Failure, FailureCause } from '../../src/domain/checks/rehearsal.js';
 import { Statement } from '../../src/domain/checks/statements.js';
 import { ofBackups } from '../../src/domain/problems/findings/backups.js';
+import { care } from '../../src/domain/problems/findings/care.js';
 import { checkups } from '../../src/domain/problems/findings/checkups.js';
 import { ofEndpoints } from '../../src/domain/problems/findings/endpoints.js';
 import { ofPools } from '../../src/domain/problems/findings/pools.js';
 import { configuration } from '../../src/domain/problems/findings/settings.js';
 import { vacuum } from '../../src/domain/problems/findings/vacuum.js';
+import { foreign } from '../../src/domain/problems/problem.js';
 import { slotWith } from '../fakes/checkup.js';
 
 const failed = (part: Failure['part'], about: string, cause?: FailureCause, proxies = 1): Finding => {
@@ -61,6 +63,15 @@ const logins = [
   { user: 'replicator', database: '', address: '::2' },
 ];
 
+const client = { user: 'app', database: 'shop', application: 'jobs' };
+const error = foreign('why');
+const proxies = ['app01'];
+const replayBlocked = (pids: readonly number[], isCertain: boolean, hasStandby = true): Finding => {
+  const query = { user: 'bi', database: 'shop', application: '', address: '', age: 45_000, isCertain };
+  const blockers = pids.map((pid) => ({ ...query, pid }));
+  return checkups('query-blocks-replay', 'pg03', { primary: 'pg01', blockers, isCertain, hasStandby });
+};
+
 // prettier-ignore
 const table: readonly (readonly [Finding, RegExp])[] = [
   [failed('clients', '', undefined, 1_000), /the clients of proxies (host\d, ){4}host4 and 995 more cannot connect.*check the firewalls/],
@@ -84,6 +95,22 @@ const table: readonly (readonly [Finding, RegExp])[] = [
   [ofPools('connections-run-out', 'pg01', { ...slots, used: 90, isNative: true }), /will refuse.*pgcm config set max_connections=150/],
   [ofPools('pools-outgrow-server', [], { ...slots, proxies: 5, pools: 100, sessions: 0, own: 15 }), /^5 hosts can need 115 /],
   [ofEndpoints('name-shut-out', [], { name: 'pgbouncer', why: 'console-user' }), /^the role "pgbouncer" cannot be used.*NEW_NAME\)$/],
+  [ofEndpoints('switchover-closes-sessions', [], { sessions: 2, proxies }), /closes 2 sessions of the session endpoint \(on app01\)/],
+  [ofEndpoints('pooled-session-feature', [], { ...client, pid: 1, feature: 'listen' }), /role app, database shop, application jobs\) has run LISTEN.*session endpoint/],
+  [ofEndpoints('pooled-tool', 'app01', { ...client, application: 'pg_dump' }), /pg_dump \(role app, database shop\).* of app01 .*session endpoint/],
+  [ofEndpoints('pooled-session-state', 'app01', client), / on app01 \(role app, database shop\).*LISTEN.*advisory lock.*port 6433/],
+  [ofEndpoints('endpoint-at-limit', [], { endpoint: 'session', host: 'app01', limit: 50 }), /^the session endpoint .* limit of 50 .*session\.local\.ini/],
+  [ofEndpoints('endpoint-fails', [], { endpoint: 'session', host: 'app01', error }), /^the session endpoint .*: why.*pgcm-pgbouncer@session\)$/],
+  [ofEndpoints('listens-on-absent-address', [], { listening: [{ proxy: 'app01', address: '172.17.0.11' }] }), /^[^:]*: 172\.17\.0\.11 on app01 .*pgcm listen/],
+  [ofEndpoints('health-checks-missing', [], { open: ['pg01'], unset: ['pg02'] }), /on pg01, but not on pg02 \(.*pgcm listen/],
+  [ofEndpoints('cannot-pool-prepared', [], { proxies }), /^PgBouncer on app01 .*JDBC.*install PgBouncer/],
+  [ofEndpoints('cannot-delay-packets', [], { proxies, error }), /app01 .*: why.*delay-packets/],
+  [care('certificate-expires', [], { kind: 'clients', host: 'pg01', expires: '2026-01-10T00:00:00Z' }), /for clients on pg01 expires on 2026-01-10 /],
+  [care('site-certificate-missing', 'pg02'), /^pg02: pg02 lacks/],
+  [care('site-certificate-unusable', 'pg01', { error }), /^pg01: pg01 keeps .*: why/],
+  [replayBlocked([7], true, false), /^pg03: a query keeps this standby from following pg01\. Its replay waits for pid 7 \(user bi, database shop\), in a transaction for 45s\. Meanwhile, the primary has no standby \(to terminate it, run on pg03: SELECT pg_terminate_backend\(7\)\)$/],
+  [replayBlocked([1, 2, 3, 4], true), /pid 3 .*and 1 more\. Meanwhile, it falls behind.*SELECT pg_terminate_backend\(1\), .*\(4\)\)$/],
+  [replayBlocked([1, 2], false), /at least one of pid 1 .*pid 2 .*SELECT pg_terminate_backend\(1\)\)$/],
   [configuration('hba-would-refuse', 'pg02', { primary: 'pg01', logins }), /: app from ::1 to the database shop, replicator from ::2 for replication /],
   [checkups('disk-has-fault', 'pg01', { ...disk, fault: 'hangs' }), /the disk of \/wal \(wal\) hangs/],
   [checkups('disk-has-fault', 'pg01', { ...disk, fault: 'fails' }), /fails to write/],

@@ -328,3 +328,8 @@ it('a switchover that has waited for a restart is later than the switchover of t
   );
   assert.match(events?.[0]?.text ?? '', /paused for/);
 });
+
+it('a standby without WAL is described as such', () => {
+  const { text } = statusFinding('member-without-wal', 'pg03', { timeline: 1, isNative: false });
+  assert.match(text, /^this standby receives no WAL/);
+});

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Statement } from '../../src/domain/checks/statements.js';
+import { turnJob } from '../../src/domain/operations/jobs.js';
 import { foreign, uncoded, type Problem } from '../../src/domain/problems/problem.js';
 import { addition } from '../../src/domain/problems/switchover/additions.js';
 import { clientFinding as client } from '../../src/domain/problems/switchover/clients.js';
@@ -10,6 +11,7 @@ import { nodeFinding as node } from '../../src/domain/problems/switchover/nodes.
 import { proxyFinding as proxy } from '../../src/domain/problems/switchover/proxies.js';
 import { switchoverResult as result } from '../../src/domain/problems/switchover/results.js';
 import { stepFinding as step } from '../../src/domain/problems/switchover/steps.js';
+import { targetFinding as target } from '../../src/domain/problems/switchover/targets.js';
 import { pacemakerFinding as pacemaker } from '../../src/managers/pacemaker/explain/wording.js';
 import { patroniFinding as patroni } from '../../src/managers/patroni/wording.js';
 
@@ -47,6 +49,13 @@ const rows: readonly (readonly [Problem, RegExp])[] = [
   [node('spare-host-down', 'pg03', { endpoint: 'a:1', isNative: false }), /\| start this host$/],
   [cluster('failover-lock-held', [], { holder: undefined, key: 'k' }), /pgsql-cluster-manager.*expires after 60s/],
   [cluster('failover-lock-held', [], { holder: { id: 'x', host: 'ops1', pid: 7, since: 'noon' }, key: 'k' }), /x \(on ops1, pid 7, since noon.*expires after 10s/],
+  [node('node-not-inspected', 'pg01', { error, isTooOld: false }), /is safe: why \|/],
+  [node('spare-standby-hangs', 'pg03', { error }), /^this standby is connected.*: why\./],
+  [cluster('leftover-move', [], { run: 'x' }), /^the cluster manager still has a request to move the primary, left by switchover x \|/],
+  [cluster('job-before-switchover', [], { id: 'turn-pg01', job: turnJob({ host: 'pg01', what: 'reboots' }) }), /pg01 reboots/],
+  [target('target-not-receiving', 'pg01'), /receives no WAL/],
+  [carts, /unlogged tables: carts \|/],
+  [step('checkpoint-unfinished', 'pg01', { error }), /: why \| .*checkpoint-timeout$/],
   [cluster('entitlement-unusable', [], { why: undefined }), /no record of who may be promoted \| .*pgcm adopt/],
   [cluster('route-missing', [], { why: undefined }), /no address of the primary.*supervise/],
   [cluster('pause-not-estimated', [], { expiry: 25_000, unread: 0, first: error }), /limited to 25s \(pause-expiry\) \| $/],
@@ -70,11 +79,12 @@ const rows: readonly (readonly [Problem, RegExp])[] = [
   [step('shutdown-cut-by-writes', 'pg01', { megabytes: 99 }), /99 MB.*fewer writes/],
   [step('shutdown-cut-by-slow-disk', 'pg01', { megabytes: 1 }), /only 1 MB.*its disk/],
   [result('switchover-done-unclean', [], { ...end, left }), /primary is pg02.*rejoin: why/],
+  [result('switchover-target-unusable', [], { ...end, left }), /moved to pg02, but clients cannot use it: rejoin: why/],
   [result('switchover-refused', [], end), /^pause: why \|/],
-  [result('switchover-undone', [], { ...end, hasPaused: true }), /rolled back, and the primary was not moved/],
+  [result('switchover-undone', [], { ...end, hasPaused: true }), /^pause: why; .*rolled back, and the primary was not moved/],
   [result('switchover-interrupted', [], { ...end, hasPaused: false, signal: 'SIGTERM' }), /^SIGTERM: no client was paused, and the primary was not moved/],
   [result('switchover-undone-unclean', [], { ...end, left }), /not moved, but the clean-up failed: rejoin: why/],
-  [result('switchover-in-doubt', [], { ...end, writable: 'pg01' }), /did not see the move finish: .*pg01 accepts writes now/],
+  [result('switchover-in-doubt', [], { ...end, writable: 'pg01' }), /did not see the move finish: pause: why; pg01 accepts writes now/],
   [result('switchover-in-doubt', [], { ...end, writable: undefined }), /does not know which node to send clients to/],
   [patroni('patroni-wrong-login', 'pg01', refused), /patroni-password-file on ops1/],
   [patroni('patroni-address-refused', 'pg01', refused), /restapi\.allowlist/],

@@ -85,6 +85,13 @@ describe('the report of a member', () => {
     assert.equal(serialiseReport(withAllProblems('a secret')), serialiseReport(withAllProblems('a secret')));
   });
 
+  it('shows the error of its last action only to a host with the key', () => {
+    const failed = { ...report, doing: 'a secret', hasFailed: true };
+    sealTextsWith([randomBytes(32)]);
+    assert.doesNotMatch(serialiseReport(failed), /a secret/);
+    assert.deepEqual(stored(failed), failed);
+  });
+
   it('has the text fields that 0.6.0 reads', () => {
     const unfit = reported('unfit-unguarded', []);
     const admission = { timeline: 3, recheck: 0, refusal: undefined, reaches: [] };

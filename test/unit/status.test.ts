@@ -342,6 +342,14 @@ describe('the status of a healthy cluster', () => {
       );
     });
 
+    it('a silent majority is not known to be down while etcd and its hosts answer', async () => {
+      const status = await lookWith(['pg01', '!pg02', '!pg03']);
+      assert.deepEqual(
+        [status.verdict.level, status.verdict.failover.code, status.findings.map(({ code }) => code)],
+        ['unknown', 'failover-in-doubt', ['voters-unanswered']],
+      );
+    });
+
     it("a silent voter on the primary's host is a problem too, but not for a failover", async () => {
       const status = await lookWith(['!pg01', 'pg02', 'pg03']);
       assert.deepEqual(

@@ -171,7 +171,7 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
       [verdictOn([silent], { members: [{ ...pg01, role: 'unknown' }] }), `${unsure} PostgreSQL runs as a primary on pg01.`],
       [verdictOn([], { lock }), 'All is well. pg01 is the primary, and a switchover is running.'],
       [verdictOn([awaited], { lock }), 'All is well. pg01 is the primary, and a switchover waits for pid 7 (user app).'],
-      [verdictOn([readers, finding('backup', '')]), 'Not well: readers wait for a connection at proxy app1 (and 1 more). pg01 is the primary.'],
+      [verdictOn([readers, finding('backup', '')]), 'Not well: readers wait for a connection at proxy app1 (and 1 other finding). pg01 is the primary.'],
       [verdictOn([], { ...judge([finding('member-down', 'pg03')], () => true), repaired: ['pg03'] }), 'Busy: pgcm is bringing back pg03. pg01 is the primary.'],
     ] as const)
       assert.equal(headline.text, text);

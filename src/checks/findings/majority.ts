@@ -9,7 +9,7 @@ const ENOUGH_VOTERS = 3;
 /** Whether etcd would lose its majority together with the host of the primary. */
 export function losesMajority(facts: Facts): boolean {
   const [voters = [], [name]] = [valueOf(facts.voters), primariesOf(facts)];
-  if (name === undefined || voters.length === 0) return false;
+  if (name === undefined || voters.length === 0 || isInDoubt(voters, facts)) return false;
   const primary = { name, address: addressOf(facts, name) };
   const left = voters.filter(({ works, hosts }) => works && !isHostOf(hosts, primary));
   return 2 * left.length <= voters.length;
@@ -20,6 +20,7 @@ export function majorityFindings(facts: Facts): readonly Finding[] {
   if (facts.voters.kind !== 'answer') return [];
   const voters = facts.voters.value;
   if (voters === undefined) return [asNotice(ofHosts('voters-not-reached', []))];
+  if (isInDoubt(voters, facts)) return [ofHosts('voters-unanswered', [])];
   const fatalHost = losesMajority(facts) ? primariesOf(facts)[0] : undefined;
   const silent = voters.filter(({ works }) => !works);
   const hasMajority = 2 * silent.length < voters.length;
@@ -33,6 +34,14 @@ export function majorityFindings(facts: Facts): readonly Finding[] {
   const found = ofHosts('too-few-voters', [], { voters: voters.length, fatalHost, runsPostgres });
   if (fatalHost !== undefined) return [found];
   return voters.length >= ENOUGH_VOTERS || !runsPostgres ? [] : [asNotice(found)];
+}
+
+/** A read of etcd needs a majority. If it has worked, and the hosts of the silent majority answer, this host is too slow or cut off. */
+function isInDoubt(voters: readonly Voter[], facts: Facts): boolean {
+  const silent = voters.filter(
+    (one) => !one.works && one.isStalled !== true && !isSuperviseSilent(one, facts),
+  );
+  return facts.route.kind === 'answer' && 2 * silent.length > voters.length;
 }
 
 function isSuperviseSilent({ name, hosts }: Voter, { nodes }: Facts): boolean {

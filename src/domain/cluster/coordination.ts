@@ -90,6 +90,8 @@ export interface MemberReport {
   readonly answers: number;
   /** What this member is doing, or what it waits for. It is only shown. */
   readonly doing: string;
+  /** Set if `doing` is the error of its last action, which may quote another program. */
+  readonly hasFailed?: boolean | undefined;
   /** Set on a primary or a standby that has nothing to do, and nothing to say. */
   readonly isIdle?: boolean | undefined;
   /** How far a long start, replay, promotion, shutdown or repair is. It changes only when that work has advanced. */

@@ -183,8 +183,8 @@ export class ControlLoop implements Service {
     const failedStart =
       error === undefined ? undefined : reported('postgres-start-failed', [], { error: foreign(error) });
     const { stopped: stoppedCopy, badPage } = this.#data;
-    const idle = isIdle && { isIdle };
-    this.#publish({ ...local, stoppedCopy, badPage, ...idle }, doing, failedStart ?? this.#deaths.current);
+    const about = this.#problem === undefined ? isIdle && { isIdle } : { hasFailed: true };
+    this.#publish({ ...local, stoppedCopy, badPage, ...about }, doing, failedStart ?? this.#deaths.current);
     const noData = ['empty', 'unfinished'].includes(local.state) ? stoppedCopy?.text : undefined;
     // A director may give this member up after one failure, so it hears only of the member's own.
     const ownProblem = this.#waitsForPrimary ? undefined : this.#problem;

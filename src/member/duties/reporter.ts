@@ -53,6 +53,7 @@ export class Reporter {
       streams: local.streams && !this.#lacksRestoredData(local),
       position: this.#position,
       doing,
+      ...(local.hasFailed === true && { hasFailed: true }),
       ...(local.isIdle === true && { isIdle: true }),
       state: isKnown ? state : UNKNOWN,
       primaryOf: timeline,

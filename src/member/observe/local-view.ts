@@ -37,6 +37,7 @@ export interface LocalView {
   readonly walOfferFrom?: bigint | undefined;
   readonly keptCommits?: Problem | undefined;
   readonly stoppedCopy?: Problem | undefined;
+  readonly hasFailed?: boolean | undefined;
   readonly isIdle?: boolean | undefined;
   readonly badPage?: string | undefined;
   /** Whether this standby has restarted, and is not yet found promotable. Unlike `View.mayLackWal`, it needs no record. */

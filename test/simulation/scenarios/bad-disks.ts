@@ -62,7 +62,9 @@ export async function lateProof(stage: Stage): Promise<void> {
   await stage.until(() => ledger.stranded !== undefined, 'the cluster starts without the absent member');
   stage.endFaults();
   // A log has only the sentence, which PGCM_UNWORDED replaces by its code.
-  await stage.moment(new RegExp(`${absent?.name ?? ''} (has \\d+ commits? that the cluster lacks|.*commits-kept)`));
+  await stage.moment(
+    new RegExp(`${absent?.name ?? ''} (has \\d+ commits? that the cluster lacks|.*commits-kept)`),
+  );
   // Neither a reboot nor an ordinary change of the primary ends that.
   stage.powerOff(world.oneOf(cluster.members).host);
   stage.endFaults();

@@ -40,6 +40,8 @@ export const ofHosts = findings({
     'voter-silent': (v: SilentVoter) => [`this member of etcd (${v.addresses.join(', ')}) does not answer, or has lost the others${loss(v)}`,
       `start that host, check the firewalls, or run there: systemctl status pgcm-etcd etcd${v.hasMajority ? '. If it has lost its data or has a new address, run there: pgcm repair-etcd' : IF_MOST_ARE_LOST}`],
   },
+  'not-known': { 'voters-unanswered': () => ['etcd works, but most of its members did not answer this host in time',
+    'repeat this command. If this stays, check the load of this host, and its connections to the other members of etcd'] },
   'second-machine': { 'machine-has-twin': (v: { address: string; found: Names }) => [`the machine at ${v.found.join(', ') || 'another address'} has the identity of this member, which belongs to ${v.address}. pgcm does nothing on that machine`,
     'if it is a copy, switch it off. If the member has moved there, see "A machine was copied" in docs/troubleshooting.md'] },
   'needless-failovers': {

@@ -43,7 +43,7 @@ type Trouble = { cause: Problem; more: number; primary: Problem; waiting: number
 const trouble =
   (level: keyof typeof BEGINNINGS) =>
   ({ cause, more, primary, waiting }: Trouble): [string] => [
-    `${BEGINNINGS[level]} ${cause.text}${more > 0 ? ` (and ${more} more)` : ''}. ${primary.text}${waiting > 0 ? `, and ${waitText(waiting)}` : ''}.`,
+    `${BEGINNINGS[level]} ${cause.text}${more > 0 ? ` (and ${more} other ${more === 1 ? 'finding' : 'findings'})` : ''}. ${primary.text}${waiting > 0 ? `, and ${waitText(waiting)}` : ''}.`,
   ];
 
 const failover = (text: string, { successors }: Successors): [string] => [

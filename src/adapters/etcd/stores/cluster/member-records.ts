@@ -18,7 +18,8 @@ import { exposures } from '../../../../domain/server.js';
 import { IDLE_PRIMARY, IDLE_STANDBY } from '../../../../domain/cluster/doing.js';
 import { DEFAULT_HANDOVER_TIMEOUT } from '../../../../domain/cluster/mandate.js';
 import { failedLogins } from '../../../../domain/problems/members/reports.js';
-import { UNCODED, type Problem } from '../../../../domain/problems/problem.js';
+import { HIDDEN_TEXT } from '../../../../domain/checks/server-text.js';
+import { uncoded, UNCODED, type Problem } from '../../../../domain/problems/problem.js';
 import { problemCodes, textOrEmpty, withProblems } from '../problem-fields.js';
 
 const name = (description: string): z.ZodString => z.string().regex(MEMBER_NAME).meta({ description });
@@ -87,6 +88,7 @@ const reportFields = sparse({
     'The sequence number of the last liveness check that the member has answered. Only the primary answers these checks.',
   ),
   doing: text(1_000, 'What the member is doing or waiting for.'),
+  failure: text(1_000, 'The error of its last action, which replaces `doing`. Otherwise omitted.').optional(),
   is_idle: flag('True if the member has nothing to do. Otherwise omitted.').optional(),
   codes,
   progress: text(
@@ -243,11 +245,15 @@ export const memberReport = new StoredRecord<MemberReport>(
   'report',
   REPORT_BYTES.read,
   z.codec(
-    withProblems(reportFields, 'unfit', 'problem', 'unserved', 'stoppedCopy', 'keptCommits'),
+    withProblems(reportFields, 'failure', 'unfit', 'problem', 'unserved', 'stoppedCopy', 'keptCommits'),
     z.custom<MemberReport>(),
     {
-      decode: withDerivedCodes,
-      encode: (report) => report as never,
+      decode: ({ failure, ...report }) =>
+        withDerivedCodes(failure ? { ...report, doing: failure.text, hasFailed: true } : report),
+      encode: (report) => {
+        const failure = { ...uncoded(report.doing), code: 'action-failed', publicText: HIDDEN_TEXT };
+        return (report.hasFailed === true ? { ...report, doing: HIDDEN_TEXT, failure } : report) as never;
+      },
     },
   ),
 );

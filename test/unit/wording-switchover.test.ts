@@ -63,7 +63,7 @@ const rows: readonly (readonly [Problem, RegExp])[] = [
   [addition('target-was-named', 'pg03', { safe: [] }), /\| no member can be promoted safely now: start .*--dry-run/],
   [addition('target-was-named', 'pg03', { safe: ['pg02'] }), /safely now: pg02$/],
   [addition('loss-not-accepted', 'pg01', { loss: carts }), /SET LOGGED.*pgcm\.accept_loss.*add --accept-loss$/],
-  [addition('waited-in-vain', [], { found: uncoded('down'), waited: 5_000 }), /^down; pgcm waited 5s, but/],
+  [addition('problem-outlasted-wait', [], { found: uncoded('down'), waited: 5_000 }), /^down; pgcm waited 5s, but/],
   [client('blocker-too-old', 'pg01', { ...open, limit: 5_000 }), /^pid 7 \(user app.*1m1s, active: "UPDATE t".*pg_terminate_backend\(7\).*--terminate-blockers/],
   [client('session-aborted', 'pg01', { ...open, work: 'dump' }), /dump again$/],
   [client('switchover-without-role', 'pg01', { error, megabytes: 1_024 }), /up to 1GB/],

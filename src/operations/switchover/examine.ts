@@ -170,7 +170,7 @@ function addWaited(
   const rounded = Math.round(waited / 100) * 100;
   context.findings = context.findings.map((finding) =>
     rowOf(finding.kind).wait !== undefined && refusals.includes(finding)
-      ? withTextOf(addition('waited-in-vain', finding.hosts, { found: finding, waited: rounded }), {
+      ? withTextOf(addition('problem-outlasted-wait', finding.hosts, { found: finding, waited: rounded }), {
           ...finding,
           values: { ...finding.values, waited: rounded },
         })

@@ -10,7 +10,7 @@ export const addition = problems({
   'target-has-problems': ({ all }: { all: readonly Problem[] }) => [all.map(({ text }) => text).join('; ')],
   'target-was-named': (values: { safe: readonly string[] }) => ['--to names this member', otherTargets(values)],
   'loss-not-accepted': ({ loss }: { loss: Problem }) => ['the loss is not accepted', `${loss.wayOut}. To accept the loss this time, add --accept-loss`],
-  'waited-in-vain': ({ found, waited }: { found: Problem; waited: Milliseconds }) => [`${found.text}; pgcm waited ${formatDuration(waited)}, but the problem remained`],
+  'problem-outlasted-wait': ({ found, waited }: { found: Problem; waited: Milliseconds }) => [`${found.text}; pgcm waited ${formatDuration(waited)}, but the problem remained`],
 });
 
 /** The finding, with the text of a problem that quotes it. */

@@ -19,8 +19,6 @@ export interface Client {
   readonly isBusy?: boolean;
   /** Whether systemd starts the program again after a failure. */
   readonly restarts?: boolean;
-  /** Whether its pool gives any worker any connection, so that one worker can meet the end of several. */
-  readonly sharesConnections?: boolean;
 }
 
 export const busyDatabase = (endpoint: Endpoint): string => `busy_${endpoint}`;
@@ -36,9 +34,9 @@ const jars = ['postgresql', 'HikariCP', 'slf4j-api', 'slf4j-nop'].map(
 export const clients: readonly Client[] = [
   { name: 'jdbc', endpoint: 'pooled', command: `java -cp .:${jars.join(':')} Jdbc` },
   { name: 'psycopg', endpoint: 'pooled', command: 'python3 with_psycopg.py' },
-  { name: 'asyncpg', endpoint: 'pooled', command: 'python3 with_asyncpg.py', sharesConnections: true },
+  { name: 'asyncpg', endpoint: 'pooled', command: 'python3 with_asyncpg.py' },
   { name: 'pgx', endpoint: 'pooled', command: './go-client pgx' },
-  { name: 'postgresjs', endpoint: 'pooled', command: `${node} postgres-js.mjs`, sharesConnections: true },
+  { name: 'postgresjs', endpoint: 'pooled', command: `${node} postgres-js.mjs` },
   { name: 'activerecord', endpoint: 'pooled', command: 'ruby active_record.rb' },
   { name: 'pdo', endpoint: 'pooled', command: 'php pdo.php 1 & php pdo.php 2 & php pdo.php 3' },
   { name: 'libpq', endpoint: 'session', command: './go-client libpq' },

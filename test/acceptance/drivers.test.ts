@@ -58,7 +58,7 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
 
   /**
    * Waits until the clients work. Then checks the errors since the last call.
-   * @param allowed the most errors for each connection in use. A worker uses one connection at a time.
+   * @param allowed the most errors that one worker of a client may see. A worker uses one connection at a time.
    * @returns the errors
    */
   async function checkErrors(
@@ -68,12 +68,12 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     const earlier = checked;
     checked = new Map([...earlier, ...(await untilAllWork(hosts, some))]);
     const found = some.flatMap((client) =>
-      (client.sharesConnections === true ? [workers] : workers.map((one) => [one])).map((group) => {
+      workers.map((worker) => {
         const errors = between(earlier, checked, idOf(client)).filter(
-          (one) => !one.isOk && group.some((worker) => worker === one.worker),
+          (one) => !one.isOk && one.worker === worker,
         );
-        const texts = errors.map(({ worker, text }) => `${idOf(client)} ${worker}: ${text}`);
-        return { texts, areTooMany: errors.length > allowed[client.endpoint] * group.length };
+        const texts = errors.map(({ text }) => `${idOf(client)} ${worker}: ${text}`);
+        return { texts, areTooMany: errors.length > allowed[client.endpoint] };
       }),
     );
     assert.deepEqual(

@@ -1,5 +1,6 @@
 import type { OptionName } from '../config/options.js';
 import type { Topic } from './commands.js';
+import { databaseActions } from './database/help.js';
 
 /** The help of one action of a command, such as `pgcm backup list`. */
 export interface ActionText {
@@ -95,6 +96,7 @@ const actionTexts: Readonly<Partial<Record<Topic, Readonly<Record<string, Action
     history: { summary: 'list the revisions of the settings', options: ['json'] },
     rollback: { argument: '[REVISION]', summary: 'return to an earlier revision', ...SETTING },
   },
+  database: databaseActions,
   import: {
     check: {
       argument: 'URI [DATABASE...]',

@@ -3,6 +3,8 @@ import type { OptionName } from '../config/options.js';
 import type { CommandName } from '../config/options/commands.js';
 import { daemon, interrupted, usual, type CommandText } from './command-text.js';
 import { recoveryTexts } from './recovery/help.js';
+import { databaseTexts } from './database/help.js';
+import { inspectTexts } from './inspect/help.js';
 import { operationStatuses, operationTexts } from './operations/help.js';
 
 export type Topic = CommandName | 'explain' | 'show-config' | 'version';
@@ -271,6 +273,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   },
   ...operationTexts,
   ...recoveryTexts,
+  ...databaseTexts,
+  ...inspectTexts,
   adopt: {
     summary: 'replace a lost record of the members that may be promoted',
     about: [
@@ -394,6 +398,8 @@ export const argumentTexts: Readonly<Partial<Record<Topic, string>>> = {
   rebuild: 'MEMBER',
   listen: '[ADDRESS...]',
   roles: '[HOST [ROLE...]]',
+  database: 'ACTION [NAME...]',
+  psql: '[DATABASE] [-- ARGUMENT...]',
   certificates: '[list|clients|names NAME...|replace-ca]',
   'hand-over-port': 'FILE',
   'recover-data': 'ACTION',

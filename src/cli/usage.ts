@@ -1,6 +1,8 @@
 import { clusterConfigHelp } from '../managers/registry.js';
 import type { OptionName } from '../config/options.js';
 import type { Topic } from './commands.js';
+import { databaseUsages } from './database/help.js';
+import { inspectUsages } from './inspect/help.js';
 
 export interface CommandGroup {
   readonly task: string;
@@ -10,8 +12,11 @@ export interface CommandGroup {
 /** The commands of `pgcm --help`. */
 export const dailyGroups: readonly CommandGroup[] = [
   { task: 'Create a cluster, and add hosts', topics: ['init', 'token', 'join'] },
-  { task: 'Look at the cluster', topics: ['status', 'explain', 'history', 'operations', 'show-uri'] },
-  { task: 'Operate it', topics: ['failover', 'config', 'restart', 'maintenance'] },
+  {
+    task: 'Look at the cluster',
+    topics: ['status', 'explain', 'clients', 'logs', 'history', 'operations', 'show-uri'],
+  },
+  { task: 'Operate it', topics: ['database', 'psql', 'failover', 'config', 'restart', 'maintenance'] },
   { task: 'Back it up and repair it', topics: ['backup', 'restore', 'rebuild', 'recover'] },
 ];
 
@@ -24,6 +29,8 @@ export const commandGroups: readonly CommandGroup[] = [
     topics: [
       'status',
       'explain',
+      'clients',
+      'logs',
       'history',
       'operations',
       'notify',
@@ -35,7 +42,19 @@ export const commandGroups: readonly CommandGroup[] = [
   },
   {
     task: 'Operate it',
-    topics: ['failover', 'config', 'restart', 'upgrade', 'reload', 'member', 'maintenance', 'cancel', 'vip'],
+    topics: [
+      'database',
+      'psql',
+      'failover',
+      'config',
+      'restart',
+      'upgrade',
+      'reload',
+      'member',
+      'maintenance',
+      'cancel',
+      'vip',
+    ],
   },
   { task: 'Back it up and repair it', topics: ['backup', 'restore', 'rebuild', 'cleanup', 'adopt'] },
   { task: 'Recover from lost hosts', topics: ['recover', 'salvage', 'rejoin', 'repair-etcd'] },
@@ -66,6 +85,8 @@ export interface Usage {
 }
 
 export const usages: Readonly<Record<Topic, Usage>> = {
+  ...databaseUsages,
+  ...inspectUsages,
   status: {
     examples: ['pgcm status', 'pgcm status --watch', 'pgcm status --all'],
     options: ['verbose', 'watch', 'all', 'json'],

@@ -1,5 +1,7 @@
 import { apiOptions } from './options/api.js';
 import { clusterOptions } from './options/cluster.js';
+import { databaseOptions } from './options/database.js';
+import { inspectOptions } from './options/inspect.js';
 import { etcdOptions } from './options/etcd.js';
 import { generalOptions } from './options/general.js';
 import { managerOptions } from './options/manager.js';
@@ -27,6 +29,8 @@ export const options = {
   ...switchoverOptions,
   ...operationOptions,
   ...reportOptions,
+  ...databaseOptions,
+  ...inspectOptions,
 
   // This must be the last option, because show-config prints the options in this order, as TOML. In TOML, any option
   // after an [[output]] header would become part of that [[output]] block.

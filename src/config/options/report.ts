@@ -6,7 +6,18 @@ import { option, toggle, optionalPath, optionalText } from './declare.js';
 /** What the commands print, and `pgcm cleanup`. */
 export const reportOptions = {
   json: toggle({
-    commands: ['failover', 'status', 'history', 'init', 'join', 'token', ...operating],
+    commands: [
+      'failover',
+      'status',
+      'history',
+      'init',
+      'join',
+      'token',
+      'database',
+      'clients',
+      'logs',
+      ...operating,
+    ],
     explain:
       'Prints a JSON document on stdout instead of text. docs/reference/records.md describes this document.',
   }),

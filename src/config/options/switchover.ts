@@ -185,6 +185,7 @@ export const switchoverOptions = {
   'dry-run': toggle({
     commands: [
       'failover',
+      'database',
       'adopt',
       'init',
       'join',

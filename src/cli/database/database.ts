@@ -1,0 +1,3 @@
+import type { Command } from '../context.js';
+
+export const run: Command<'database'> = () => Promise.resolve(1);

@@ -1,0 +1,2 @@
+/** The options of `pgcm database`. */
+export const databaseOptions = {} as const;

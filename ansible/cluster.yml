@@ -149,22 +149,21 @@
   run_once: true
   vars:
     present: '{{ pgcm_spec.stdout | from_json }}'
-    own: [sync-mode, sync-standbys, silence-timeout]
     # pgcm config edit removes what its file lacks, such as the sizes that pgcm init has chosen. So the file begins as
     # the present state, and names its revision: pgcm refuses it if somebody else changes anything in between.
-    # A string, a number or a boolean in JSON is also valid TOML.
+    # Only pgcm's own names have a dash. A string, a number or a boolean in JSON is also valid TOML.
     manifest: |
-      {% set values = dict(present.settings) %}
+      {% set values = dict(present.settings, **present.get('pools', {})) %}
       {% set _ = values.update({
            'sync-mode': present.get('sync_mode'),
            'sync-standbys': present.get('sync_standbys'),
            'silence-timeout': present.silence_timeout_ms ~ 'ms' if 'silence_timeout_ms' in present else none}) %}
       {% for name, value in (pgcm_settings | default({}, true)).items() %}
-      {% set _ = values.update({name | lower: value}) %}
+      {% set _ = values.update({name if '.pool-' in name else name | lower: value}) %}
       {% endfor %}
       hba = {{ pgcm_hba | default(present.hba) | to_json(ensure_ascii=false) }}
       {% for name, value in values.items() if value is not none %}
-      {{ '' if name in own else 'settings.' }}{{ name | to_json }} = {{ value | to_json(ensure_ascii=false) }}
+      {{ '' if '-' in name else 'settings.' }}{{ name | to_json }} = {{ value | to_json(ensure_ascii=false) }}
       {% endfor %}
       {% for member in present.members %}
       [members.{{ member.name | to_json }}]

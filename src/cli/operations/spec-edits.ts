@@ -3,6 +3,12 @@ import { declaration, isOptionName, options } from '../../config/options.js';
 import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import { SHORTEST_SILENCE } from '../../domain/cluster/host-probe.js';
+import {
+  HOST_POOL_NAMES,
+  isPoolName,
+  mistakeInPool,
+  withPoolSetting,
+} from '../../domain/operations/spec-pools.js';
 import { SETTING_NAME } from '../../domain/operations/spec-rules.js';
 import { MAX_PRIORITY, memberIn, withMember, without, type Spec } from '../../domain/operations/spec.js';
 import { allowingToDiffer, type SortOrder } from '../../domain/checks/sort-order.js';
@@ -14,6 +20,16 @@ import type { Milliseconds } from '../../domain/time.js';
 
 /** pgcm's own options that the spec can set for all hosts. */
 export const CLUSTER_OPTIONS: readonly string[] = ['sync-mode', 'sync-standbys', 'silence-timeout'];
+
+const OF_PGBOUNCER: ReadonlyMap<string, string> = new Map([
+  ['default_pool_size', 'pool-size'],
+  ['max_db_connections', 'host-connections'],
+  ['max_user_connections', 'host-connections'],
+  ['max_client_conn', 'host-clients'],
+  ['client_tls_sslmode', 'client-tls'],
+]);
+
+const OWN_POOL = 'write database.NAME.pool-size or role.NAME.pool-size, or the same with pool-mode';
 
 /** More is probably a slip, such as 10m for 10s. */
 const LONGEST_SILENCE: Milliseconds = 120_000;
@@ -31,7 +47,9 @@ function read<T>(name: string, kind: Kind<T>, value: string): T {
  * blanks belong to the value, such as the last one of a log_line_prefix, unless the value is one plain word.
  */
 export function assignment(word: string): readonly [name: string, value: string | undefined] {
-  const [, name = word, value] = /^([^=]*)=([^]*)$/.exec(word) ?? [];
+  // The name of a database or a role can contain the sign.
+  const ofPool = /^((?:database|role)\.[^]*\.pool-(?:size|mode) *)(?:=([^=]*))?$/.exec(word);
+  const [, name = word, value] = ofPool ?? /^([^=]*)=([^]*)$/.exec(word) ?? [];
   if (value === undefined) return [name.trim(), undefined];
   const quoted = /^'((?:[^']|'')*)'$/.exec(value.trim())?.[1];
   if (quoted !== undefined) return [name.trim(), quoted.replaceAll("''", "'")];
@@ -45,10 +63,19 @@ export function assignment(word: string): readonly [name: string, value: string 
  * @param value undefined removes the setting
  */
 export function withSetting(spec: Spec, member: string, given: string, value: string | undefined): Spec {
-  const name = given.toLowerCase();
-  if (member !== '' && ['hba', ...CLUSTER_OPTIONS].includes(name)) {
+  const name = isPoolName(given) ? given : given.toLowerCase();
+  if (member !== '' && (['hba', ...CLUSTER_OPTIONS].includes(name) || isPoolName(name))) {
     throw wrong(`${name} is always the same on all members`);
   }
+  if (isPoolName(name)) {
+    if (!isPoolName(given) && name.includes('.')) throw wrong(`${quote(given)}: ${OWN_POOL}`);
+    const why = value === undefined ? undefined : mistakeInPool(name, value);
+    if (why !== undefined) throw wrong(why);
+    return withPoolSetting(spec, name, value);
+  }
+  // PostgreSQL would accept the second form as a setting of an extension.
+  if (/^pool[-_]mode$|^(databases?|roles?|users?)\..*\.pool[-_]\w*$/s.test(name))
+    throw wrong(`${quote(given)}: ${OWN_POOL}`);
   if (name === 'sync-mode') {
     return { ...spec, syncMode: value === undefined ? value : read(name, options[name].kind, value) };
   }
@@ -70,7 +97,9 @@ export function withSetting(spec: Spec, member: string, given: string, value: st
     return spec.hba.some(isLike(value)) ? spec : { ...spec, hba: [...spec.hba, value] };
   }
   // Any name with a dot can be a setting of an extension.
-  const meant = name.includes('.') ? undefined : suggest(name, CLUSTER_OPTIONS);
+  const meant = name.includes('.')
+    ? undefined
+    : (OF_PGBOUNCER.get(name) ?? suggest(name, [...CLUSTER_OPTIONS, ...HOST_POOL_NAMES]));
   if (meant !== undefined) throw wrong(`there is no setting ${quote(name)}${didYouMean(meant)}`);
   if (!SETTING_NAME.test(name)) throw wrong(notASetting(name));
   const before = member === '' ? spec.settings : memberIn(spec, member).settings;

@@ -1,6 +1,8 @@
 import { tomlString } from '../../config/kinds.js';
+import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import { EMPTY_SPEC, memberIn, withMember, type Spec, type Values } from '../../domain/operations/spec.js';
+import { isPoolName } from '../../domain/operations/spec-pools.js';
 import { formatDuration } from '../../domain/spans.js';
 import { CLUSTER_OPTIONS, withAttribute, withSetting } from './spec-edits.js';
 
@@ -17,6 +19,7 @@ export function specText(spec: Spec, members: readonly string[]): string {
     spec.silenceTimeout === undefined
       ? `# silence-timeout = "10s"  ${unset}, or the value for the cluster's machines`
       : `silence-timeout = "${formatDuration(spec.silenceTimeout)}"`,
+    ...settingLines(spec.pools ?? {}),
     '',
     '# These rules come first in pg_hba.conf.',
     spec.hba.length === 0
@@ -71,8 +74,14 @@ export function specFrom({ hba = [], settings = {}, members = {}, ...policy }: T
     if (mayDifferFrom !== undefined) spec = withMember(spec, name, { mayDifferFrom });
   }
   for (const [name, value] of Object.entries(policy)) {
-    if (!CLUSTER_OPTIONS.includes(name)) throw wrong(whyUnknown(name, value));
-    spec = withSetting(spec, '', name, textOf(name, value));
+    const isGroup = isTable(value) && ['database', 'role'].includes(name);
+    if (!isGroup && !CLUSTER_OPTIONS.includes(name) && !isPoolName(name))
+      throw wrong(whyUnknown(name, value));
+    for (const [whole, text] of flattened(name, { [name]: value })) {
+      if (isGroup && !isPoolName(whole))
+        throw wrong(`${quote(whole)}: a ${name} has only a pool-size and a pool-mode`);
+      spec = withSetting(spec, '', whole, text);
+    }
   }
   for (const [name, value] of flattened('settings', settings)) spec = withSetting(spec, '', name, value);
   for (const [member, table] of Object.entries(tableOf('members', members))) {

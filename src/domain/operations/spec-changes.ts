@@ -4,7 +4,7 @@ import { EMPTY_SPEC, memberIn, type Configuration, type Spec, type Values } from
 
 /** A spec as a flat list of names and values, without its rules. */
 function valuesOf(spec: Spec, members: readonly string[]): ReadonlyMap<string, string> {
-  const values = new Map(Object.entries(spec.settings));
+  const values = new Map(Object.entries({ ...spec.settings, ...spec.pools }));
   if (spec.syncMode !== undefined) values.set('sync-mode', spec.syncMode);
   if (spec.syncStandbys !== undefined) values.set('sync-standbys', String(spec.syncStandbys));
   if (spec.silenceTimeout !== undefined) values.set('silence-timeout', formatDuration(spec.silenceTimeout));

@@ -1,5 +1,6 @@
 import { quote } from '../address.js';
 import type { Spec } from './spec.js';
+import { mistakesInPools } from './spec-pools.js';
 import { isSealed } from './spec-secrets.js';
 
 export const SETTING_NAME = /^[a-z_][a-z0-9_]{0,62}(\.[a-z_][a-z0-9_]{0,62}){0,3}$/;
@@ -46,6 +47,7 @@ export function mistakesIn(spec: Spec, members: readonly string[]): readonly str
         : [],
     ),
     ...spec.hba.flatMap((rule) => mistakeInRule(rule) ?? []),
+    ...mistakesInPools(spec.pools),
   ];
 }
 

@@ -35,6 +35,8 @@ export interface Spec extends SettingsPart {
   readonly syncMode: 'async' | 'strict' | undefined;
   readonly syncStandbys: number | undefined;
   readonly silenceTimeout?: Milliseconds | undefined;
+  /** By the names in spec-pools.ts. They override each host's template for PgBouncer. */
+  readonly pools?: Values | undefined;
   readonly members: readonly MemberSpec[];
   /** The last settings with which no member needed a restart. */
   readonly working: SettingsPart | undefined;

@@ -72,6 +72,10 @@ export const clusterSpec = new StoredRecord<Spec>(
       silence_timeout_ms: duration('Overrides the option silence-timeout. Omitted if not set.')
         .min(1)
         .optional(),
+      pools: z.record(line, line).optional().meta({
+        description:
+          'The settings of the pools, such as `database.shop.pool-size`. Omitted if there is none.',
+      }),
       members: list(
         sparse({
           name: memberName,

@@ -1,0 +1,143 @@
+import { quote } from '../address.js';
+import type { Spec, Values } from './spec.js';
+
+/** The settings of the pools. Their names have a dash, which no setting of PostgreSQL has. */
+
+export interface OwnPool {
+  readonly size?: number;
+  readonly mode?: string;
+}
+
+/** What the spec changes in each host's template. */
+export interface PoolRules {
+  readonly size: number | undefined;
+  readonly connections: number | undefined;
+  readonly clients: number | undefined;
+  readonly sessions: number | undefined;
+  readonly tls: string | undefined;
+  readonly database: ReadonlyMap<string, OwnPool>;
+  readonly role: ReadonlyMap<string, OwnPool>;
+}
+
+/** The values of a host that `pgcm init` or `pgcm join` has set up. */
+export const USUAL_POOLS = { size: 20, connections: 40, sessions: 50 } as const;
+
+type ValueCheck = (value: string) => string | undefined;
+
+const between =
+  (least: number, most: number): ValueCheck =>
+  (value) =>
+    /^[1-9]\d*$/.test(value) && Number(value) >= least && Number(value) <= most
+      ? undefined
+      : `must be a whole number from ${least} to ${most}`;
+
+/** A session keeps its backend, so a pause would wait for it, and a reset after each transaction would destroy it. */
+function checkMode(value: string): string | undefined {
+  if (value === 'session')
+    return 'cannot be session, because a switchover would wait for these clients, and then fail. Connect them to port 6433 instead';
+  return ['transaction', 'statement'].includes(value) ? undefined : 'must be transaction or statement';
+}
+
+/** The most clients leave room below LimitNOFILE in PgBouncer's units. A session takes two files. */
+const CHECKS: ReadonlyMap<string, ValueCheck> = new Map([
+  ['pool-size', between(1, 5_000)],
+  ['pool-mode', checkMode],
+  ['host-connections', between(2, 10_000)],
+  ['host-clients', between(100, 50_000)],
+  ['host-sessions', between(5, 10_000)],
+  ['client-tls', (value) => (['allow', 'require'].includes(value) ? undefined : 'must be allow or require')],
+]);
+
+/** The names that concern no single database or role. */
+export const HOST_POOL_NAMES: readonly string[] = [...CHECKS.keys()].filter((name) => name !== 'pool-mode');
+
+const OWN_NAME = /^(database|role)\.(.*)\.(pool-size|pool-mode)$/s;
+
+export const isPoolName = (name: string): boolean => HOST_POOL_NAMES.includes(name) || OWN_NAME.test(name);
+
+const LONGEST_NAME = 63;
+
+function mistakeInSubject(kind: string, subject: string): string | undefined {
+  const bytes = encodeURIComponent(subject.toWellFormed()).replace(/%../g, '.').length;
+  if (bytes === 0 || bytes > LONGEST_NAME || /[\p{Cc}\p{Cs}\u2028\u2029]/u.test(subject))
+    return `the name of a ${kind} must have 1 to ${LONGEST_NAME} bytes, and no control character`;
+  if (subject === '*') return `it must name one ${kind}. For all, set pool-size`;
+  const isReserved = subject === 'pgbouncer' || (kind === 'role' && subject.startsWith('pgcm'));
+  return isReserved ? `clients cannot use this ${kind} through PgBouncer` : undefined;
+}
+
+export function mistakeInPool(name: string, value: string): string | undefined {
+  if (!isPoolName(name)) return `${quote(name)} is no setting of the pools`;
+  const [, kind, subject = '', setting = name] = OWN_NAME.exec(name) ?? [];
+  const ofSubject = kind && mistakeInSubject(kind, subject);
+  if (ofSubject) return `${quote(name, 100)}: ${ofSubject}`;
+  const why = CHECKS.get(setting)?.(value);
+  return why && `${name} ${why}`;
+}
+
+/** Leaves out what is wrong or unknown, so that nothing unchecked reaches PgBouncer's files. */
+export function poolRulesOf(values: Values = {}): PoolRules {
+  const valid = new Map(Object.entries(values).filter((one) => mistakeInPool(...one) === undefined));
+  const own = { database: new Map<string, OwnPool>(), role: new Map<string, OwnPool>() };
+  for (const [name, value] of valid) {
+    const [, kind, subject = '', setting] = OWN_NAME.exec(name) ?? [];
+    if (kind !== 'database' && kind !== 'role') continue;
+    const change = setting === 'pool-size' ? { size: Number(value) } : { mode: value };
+    own[kind].set(subject, { ...own[kind].get(subject), ...change });
+  }
+  const numberOf = (name: string): number | undefined => Number(valid.get(name)) || undefined;
+  return {
+    ...own,
+    size: numberOf('pool-size'),
+    connections: numberOf('host-connections'),
+    clients: numberOf('host-clients'),
+    sessions: numberOf('host-sessions'),
+    tls: valid.get('client-tls'),
+  };
+}
+
+/** 0 if the rules give no size. */
+export function largestPool({ size = 0, database, role }: PoolRules): number {
+  return Math.max(size, ...[...database.values(), ...role.values()].map((own) => own.size ?? 0));
+}
+
+/**
+ * The limit for all pools of a host. Unless it is set, it leaves one usual pool beside the largest one. A busy pool
+ * would otherwise keep the other roles of its database from getting any connection.
+ */
+export function hostConnections(rules: PoolRules, ofTemplate: number = USUAL_POOLS.connections): number {
+  const largest = largestPool(rules);
+  const isKept = ofTemplate === 0 || largest === 0;
+  return rules.connections ?? (isKept ? ofTemplate : Math.max(ofTemplate, largest + USUAL_POOLS.size));
+}
+
+export function mistakesInPools(values: Values = {}): readonly string[] {
+  const rules = poolRulesOf(values);
+  const [largest, total] = [largestPool(rules), hostConnections(rules)];
+  return [
+    ...Object.entries(values).flatMap((one) => mistakeInPool(...one) ?? []),
+    ...(largest < total
+      ? []
+      : [
+          `a pool of ${largest} would leave nothing of host-connections=${total} to the others. Also set host-connections=${largest + USUAL_POOLS.size}`,
+        ]),
+  ];
+}
+
+/** @param value undefined removes the setting */
+export function withPoolSetting({ pools, ...spec }: Spec, name: string, value: string | undefined): Spec {
+  const entries = Object.entries(pools ?? {}).filter(([other]) => other !== name);
+  if (value !== undefined) entries.push([name, value]);
+  entries.sort(([a], [b]) => (a < b ? -1 : 1));
+  return entries.length === 0 ? spec : { ...spec, pools: Object.fromEntries(entries) };
+}
+
+/** @param size for each role of the database, on each host. Undefined removes it */
+export function withPoolSize(spec: Spec, database: string, size: number | undefined): Spec {
+  return withPoolSetting(spec, `database.${database}.pool-size`, size?.toString());
+}
+
+export function poolSizeOf(spec: Spec | undefined, database: string): number {
+  const rules = poolRulesOf(spec?.pools);
+  return rules.database.get(database)?.size ?? rules.size ?? USUAL_POOLS.size;
+}

@@ -32,7 +32,7 @@ function wraparound(ids: IdAge, primary: NodeFacts, facts: Facts): Finding {
   return isStopped || ids.age >= DANGEROUS_AGE ? found : asNotice(found);
 }
 
-function oldestTransaction(node: NodeFacts): Problem | undefined {
+export function oldestTransaction(node: NodeFacts): Problem | undefined {
   const oldest = checkupOf(node)?.server?.horizonHolders.find(
     ({ kind, xminAge }) => kind !== 'feedback' && xminAge >= SUSPECT_AGE,
   );

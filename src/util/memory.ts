@@ -32,6 +32,7 @@ export async function memoryWithHugePages(root = '/'): Promise<number> {
 const textOf = (...path: readonly string[]): Promise<string> =>
   readFile(join(...path), 'utf8').catch(() => '');
 
-function upwards(group = '/'): readonly string[] {
+/** A cgroup, and all those above it. */
+export function upwards(group = '/'): readonly string[] {
   return group === dirname(group) ? [group] : [group, ...upwards(dirname(group))];
 }

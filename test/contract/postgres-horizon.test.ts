@@ -44,14 +44,22 @@ async function found(
 async function follow({ wayOut, subject }: Finding, servers: Servers): Promise<void> {
   const steps = [
     ...wayOut.matchAll(
-      /(?:on (pg0\d)|there)[\w ]*: (SELECT \w+\(.*?\)|ROLLBACK PREPARED E?'.*?'|vacuumdb --all)/g,
+      /(?:on (pg0\d)|there)[\w ]*: (SELECT \w+\(.*?\)|ROLLBACK PREPARED E?'.*?'|vacuumdb --all(?: --freeze)?)/g,
     ),
   ];
   assert.notEqual(steps.length, 0, wayOut);
   for (const [, member = subject, command = ''] of steps) {
     const server = servers[member as keyof Servers] ?? assert.fail(member);
     if (command.startsWith('vacuumdb'))
-      runProgram('vacuumdb', ['--all', '-h', server.folder, '-p', String(server.port), '-U', 'postgres']);
+      runProgram('vacuumdb', [
+        ...command.split(' ').slice(1),
+        '-h',
+        server.folder,
+        '-p',
+        String(server.port),
+        '-U',
+        'postgres',
+      ]);
     else await run(server, command);
   }
 }
@@ -125,6 +133,34 @@ describe('the end of the IDs', () => {
     const pg01 = await start();
     t.after(() => pg01.stop());
     assert.match(warning?.text ?? '', /multixact IDs are left/);
+    await follow(warning ?? assert.fail(), { pg01 });
+    await eventually(async () => (await found(/^wraparound/, { pg01 })).length === 0, { limit: 60_000 });
+  });
+
+  it('is also announced for the members of multixacts, which run out first', async (t) => {
+    const first = await startPostgres({ settings });
+    t.after(() => first.stop());
+    // The prepared transaction also keeps autovacuum from ending the fault before the test has seen it.
+    const lock = 'BEGIN; SELECT FROM t FOR SHARE';
+    await run(
+      first,
+      'CREATE TABLE t AS SELECT 1 AS id',
+      `${lock}; PREPARE TRANSACTION 'a'`,
+      `${lock}; COMMIT`,
+      'CHECKPOINT',
+    );
+    assert.deepEqual(await found(/^wraparound/, { pg01: first }), []);
+    await first.end('SIGINT');
+    const next = 3_500_000_000;
+    const pg01 = await aged(
+      first,
+      ['-O', String(next)],
+      `pg_multixact/members/${segment(next / 1_636 / 32)}`,
+    );
+    t.after(() => pg01.stop());
+    const [warning] = await found(/^wraparound$/, { pg01 });
+    assert.deepEqual([warning?.code, warning?.weight], ['multixact-members-run-out', 'forbids']);
+    await run(pg01, `COMMIT PREPARED 'a'`);
     await follow(warning ?? assert.fail(), { pg01 });
     await eventually(async () => (await found(/^wraparound/, { pg01 })).length === 0, { limit: 60_000 });
   });

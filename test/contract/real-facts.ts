@@ -47,7 +47,7 @@ export async function realFacts(
   for (const [name, server] of Object.entries(servers)) {
     const login = loginOf(server);
     const doctor = new PostgresDoctor({
-      ...{ build: 'b1', runsPostgres: true, options: [], dataDirectory: undefined, timeout: 20_000 },
+      ...{ build: 'b1', runsPostgres: true, options: [], dataDirectory: '', timeout: 20_000 },
       login: () => Promise.resolve(login),
     });
     const found = checkupMessage.parse(checkupMessage.encode(await doctor.checkup(never)));

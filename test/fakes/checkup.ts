@@ -12,6 +12,7 @@ export function checkupWith(server: Partial<ServerCheckup> = {}, more: Partial<C
     disks: [{ holds: 'data', path: '/data', free: 5_000 * MEGABYTE, size: 10_000 * MEGABYTE }],
     spool: undefined,
     failure: undefined,
+    supplies: [],
     server: {
       ...{ configErrors: [], pendingRestart: [], settings: [], uncompared: [], weakCommits: [] },
       ...{ readOnly: false, commitsWait: undefined, replayPaused: false, archive: undefined },

@@ -3,6 +3,7 @@ import {
   blockerKinds,
   holderKinds,
   idKinds,
+  supplyKinds,
   type Checkup,
   type UnloggedTables,
 } from '../../domain/checks/checkup.js';
@@ -120,6 +121,7 @@ export const checkupMessage: z.ZodType<Checkup> = object({
   spool: queue,
   server: optional(server),
   failure: optionalText,
+  supplies: many(object({ of: oneOf(supplyKinds, 'unknown'), place: text, used: integer, limit: integer })),
 });
 
 const relations = optional(object({ names: many(text), count: integer }));

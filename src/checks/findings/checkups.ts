@@ -3,6 +3,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import type { NodeFacts } from '../node-facts.js';
 import { addressOf, checkupOf, primaryNode, reportOf, valueOf, type Facts } from '../observe.js';
 import { slotFindings } from '../slots.js';
+import { supplyFindings } from './server/supplies.js';
 import { asNotice, type Finding } from '../../domain/checks/finding.js';
 import { checkups } from '../../domain/problems/findings/checkups.js';
 import { configuration } from '../../domain/problems/findings/settings.js';
@@ -19,6 +20,7 @@ export function checkupFindings(facts: Facts): readonly Finding[] {
       ...readOnlyStandby(node, facts),
       ...lag(node, facts),
       ...fullDisks(node.name, checkup?.disks ?? []),
+      ...supplyFindings(node),
       ...spool(node.name, checkup?.spool),
     ];
   });

@@ -138,10 +138,16 @@ export const healthGroup = {
     },
     'disk-full': {
       means:
-        'Less than 10% are free on the disk of the data or the WAL. It is a note until less than 5% and 1 GB are free. Less than 64 MB is always too little.',
+        'Less than 10% are free on the disk of the data or the WAL. It is a note until less than 5% and 1 GB are free. Less than 64 MB is always too little. The same goes for the inodes of all disks of the member, with 50,000 in place of 1 GB.',
       risk: 'PostgreSQL stops when it cannot write WAL.',
       cure: 'If the archive or a slot keeps WAL, repair that. Otherwise enlarge the disk, or delete other files. Never delete files in `pg_wal`.',
       see: ['troubleshooting.md#a-disk-is-nearly-full'],
+    },
+    'limit-near': {
+      means:
+        "Processes or open files near a limit of the kernel, of a cgroup or of PostgreSQL's process. It is a note from 80%, and a problem from 90%.",
+      risk: 'At the limit, logins and queries fail.',
+      cure: 'End what uses so many, or raise the limit as the finding says.',
     },
     'clients-shut-out': {
       means: 'A proxy cannot connect or log in to this member.',
@@ -281,9 +287,9 @@ export const healthGroup = {
     },
     wraparound: {
       means:
-        'Transaction or multixact IDs run out. This is a note from an age of 1 billion, and a problem from 1.5 billion.',
+        'Transaction or multixact IDs run out. This is a note from an age of 1 billion, and a problem from 1.5 billion. If pgcm runs PostgreSQL, it also counts the members of multixacts, from 60% and 75% of their limit.',
       risk: 'At about 2.1 billion, PostgreSQL refuses all writes. No failover helps.',
-      cure: 'Terminate or drop what the finding names as holding back VACUUM. Then run `vacuumdb --all` on the primary, without `--full` or `--analyze`.',
+      cure: 'Terminate or drop what the finding names as holding back VACUUM. Then run `vacuumdb --all` on the primary, without `--full` or `--analyze`. For the members of multixacts, add `--freeze`.',
       see: ['troubleshooting.md#transaction-ids-run-out'],
     },
     'wraparound-stop': {

@@ -26,6 +26,7 @@ export function localDoctor({ config, tls, build }: Given, runsPostgres: boolean
     options: runsPostgres ? SHARED_OPTIONS.map((name) => ({ name, value: String(config[name]) })) : [],
     login: () => Promise.resolve(login),
     dataDirectory: config['postgres-data-dir'],
+    folders: runsPostgres ? [config['agent-state-dir']] : [],
     spool: runsPostgres ? (signal) => spoolIn(config['agent-state-dir'], signal) : undefined,
   });
 }

@@ -24,7 +24,19 @@ export interface Checkup {
   readonly server: ServerCheckup | undefined;
   /** Why `server` is undefined. */
   readonly failure: string | undefined;
+  readonly supplies: readonly Supply[];
 }
+
+/** Something that can run out, other than disk space. */
+export interface Supply {
+  readonly of: (typeof supplyKinds)[number];
+  /** A folder for inodes, a database for the members of multixacts, and otherwise the name of the limit. */
+  readonly place: string;
+  readonly used: number;
+  readonly limit: number;
+}
+
+export const supplyKinds = ['inodes', 'open-files', 'processes', 'multixact-members', 'unknown'] as const;
 
 export interface ServerCheckup {
   readonly configErrors: readonly ConfigError[];

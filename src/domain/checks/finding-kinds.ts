@@ -117,6 +117,7 @@ export const findingKinds = {
   'layout-changed': { status: 'note', switchover: 'notice', alert: 'warning' },
   'disk-slow': { status: 'note', switchover: 'notice' },
   'disk-full': { status: 'needed', switchover: 'target', alert: 'critical' },
+  'limit-near': { status: 'needed', switchover: 'target', alert: 'critical' },
   'archive-failing': { status: 'note', switchover: 'notice', alert: 'warning', harms: 'data' },
   'archive-slow': { status: 'note', switchover: 'notice' },
   backup: { status: 'problem', alert: 'warning', harms: 'data' },

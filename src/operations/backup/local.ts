@@ -30,6 +30,7 @@ import {
 import { WalSpool } from '../../adapters/postgres/archive/wal-spool.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { ifExists } from '../../util/files/if-exists.js';
+import { lacksInodes } from '../../util/files/inodes.js';
 import { roundedSize } from '../../domain/sizes.js';
 import { expire } from './expiry.js';
 import { GapWatch } from './gaps.js';
@@ -145,7 +146,10 @@ export class LocalBackups {
     signal: AbortSignal,
   ): Promise<string> {
     if (!location.startsWith('/')) return this.#tool.whyNoOwnFiles(signal);
-    const { bavail, bsize } = await this.#read(location, (path) => statfs(path), signal);
+    const disk = await this.#read(location, (path) => statfs(path), signal);
+    const { bavail, bsize } = disk;
+    if (lacksInodes(disk))
+      return `${location} has run out of inodes. Delete other files on its disk, or lower the retention (pgcm backup setup --keep-backups)`;
     if (bavail * bsize >= 2 * (backups.findLast(({ isFull }) => isFull)?.storedSize ?? 0)) return '';
     return `${location} has only ${roundedSize(bavail * bsize)} free, which is less than two full backups. It needs more disk space, or a lower retention (pgcm backup setup --keep-backups)`;
   }

@@ -1,12 +1,20 @@
 import { statfs } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { ArchiveQueue, Checkup, Disk, Doctor, UnloggedTables } from '../../../domain/checks/checkup.js';
+import type {
+  ArchiveQueue,
+  Checkup,
+  Disk,
+  Doctor,
+  Supply,
+  UnloggedTables,
+} from '../../../domain/checks/checkup.js';
 import { describeError } from '../../../domain/errors.js';
 import type { Limit } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { SharedQuestions } from '../../../util/tasks/shared-questions.js';
 import type { PostgresOptions } from '../client/connection.js';
 import { checkServer } from './server-checkup.js';
+import { hostSupplies } from './supplies.js';
 import { unloggedTables } from './unlogged.js';
 
 export interface DoctorOptions extends Pick<Checkup, 'build' | 'runsPostgres' | 'options'> {
@@ -15,6 +23,8 @@ export interface DoctorOptions extends Pick<Checkup, 'build' | 'runsPostgres' | 
   readonly timeout: Limit;
   /** The option postgres-data-dir. If it is empty, PostgreSQL is asked. Undefined for a server on another host. */
   readonly dataDirectory: string | undefined;
+  /** The other folders that this member writes to. */
+  readonly folders?: readonly string[];
   readonly spool?: ((signal: AbortSignal) => Promise<ArchiveQueue>) | undefined;
 }
 
@@ -29,27 +39,38 @@ export class PostgresDoctor implements Doctor {
   }
 
   async checkup(signal: AbortSignal): Promise<Checkup> {
-    const { build, runsPostgres, options, login, timeout, dataDirectory, spool } = this.#options;
+    const {
+      build,
+      runsPostgres,
+      options,
+      login,
+      timeout,
+      dataDirectory,
+      folders = [],
+      spool,
+    } = this.#options;
     const ask = <T>(what: string, work: (on: AbortSignal) => Promise<T>): Promise<T> =>
       runWithDeadline(what, timeout, signal, (on) => this.#questions.ask(what, on, work));
     const asking = ask('the checkup of PostgreSQL', async (on) =>
       checkServer(await login(on), runsPostgres, on),
     );
-    const measure = async (): Promise<readonly Disk[]> => {
-      if (dataDirectory === undefined) return [];
+    const measure = async (): Promise<readonly [readonly Disk[], readonly Supply[]]> => {
+      if (dataDirectory === undefined) return [[], []];
       const data = dataDirectory || (await asking).dataDirectory;
-      return ask('the disks', () => disksOf(data));
+      return ask('the disks', () => Promise.all([disksOf(data), hostSupplies(data, folders)]));
     };
-    const [answer, disks, queue] = await Promise.allSettled([
+    const [answer, measured, queue] = await Promise.allSettled([
       asking,
       measure(),
       spool && ask('the WAL files that wait for the archive', spool),
     ]);
+    const [disks, supplies] = measured.status === 'fulfilled' ? measured.value : [[], []];
     return {
       build,
       runsPostgres,
       options,
-      disks: disks.status === 'fulfilled' ? disks.value : [],
+      disks,
+      supplies: [...supplies, ...(answer.status === 'fulfilled' ? answer.value.supplies : [])],
       spool: queue.status === 'fulfilled' ? queue.value : undefined,
       server: answer.status === 'fulfilled' ? answer.value.server : undefined,
       failure: answer.status === 'rejected' ? describeError(answer.reason).slice(0, 1_000) : undefined,

@@ -1,4 +1,4 @@
-import { holderKinds, type HorizonHolder, type IdAge } from '../../../domain/checks/checkup.js';
+import { holderKinds, type HorizonHolder, type IdAge, type Supply } from '../../../domain/checks/checkup.js';
 import { textOf, type Connection } from '../client/connection.js';
 import { clientIn } from '../client/inspect.js';
 
@@ -24,6 +24,29 @@ export async function idAges(connection: Connection, version: number): Promise<r
       stopAge: WRAPAROUND - reserve[of],
     };
   });
+}
+
+/** The number of a multixact's first member is in pg_multixact/offsets. Each file there has 32 pages of 4-byte entries. */
+const MEMBERS = `
+  SELECT datname::text, next_multi_offset::text AS next,
+         encode(pg_read_binary_file('pg_multixact/offsets/' || lpad(upper(to_hex(oldest / per_file)), 4, '0'),
+                                    oldest % per_file * 4, 4, true), 'hex') AS first
+  FROM (SELECT datname, datminmxid, datminmxid::text::int8 AS oldest, current_setting('block_size')::int * 8 AS per_file
+        FROM pg_database WHERE datconnlimit <> -2 ORDER BY mxid_age(datminmxid) DESC, NOT datallowconn, 1 LIMIT 1) AS d,
+       pg_control_checkpoint()
+  WHERE mxid_age(datminmxid) > mxid_age(next_multixact_id)`;
+
+const MOST_MEMBERS = 2 ** 32;
+
+/** The members of all multixacts, as of the last checkpoint. PostgreSQL 19 has no such limit. Needs a superuser. */
+export async function multixactMembers(connection: Connection, version: number): Promise<readonly Supply[]> {
+  const [row] = version < 190_000 ? await connection.query(MEMBERS) : [];
+  const bytes = Uint8Array.from(Buffer.from(textOf(row?.['first']), 'hex'));
+  const [first = 0] = bytes.length === 4 ? new Uint32Array(bytes.buffer) : [];
+  // No multixact begins at 0: this entry is not written yet.
+  if (row === undefined || first === 0) return [];
+  const used = (Number(row['next']) - first + MOST_MEMBERS) % MOST_MEMBERS;
+  return [{ of: 'multixact-members', place: textOf(row['datname']), used, limit: MOST_MEMBERS }];
 }
 
 /**

@@ -1,4 +1,4 @@
-import type { ConfigError, ServerCheckup } from '../../../domain/checks/checkup.js';
+import type { ConfigError, ServerCheckup, Supply } from '../../../domain/checks/checkup.js';
 import {
   INSUFFICIENT_PRIVILEGE,
   sqlState,
@@ -11,7 +11,7 @@ import { accessRules, remoteLogins } from './access.js';
 import { archiveQueue, replays, slots, weakCommits, whyCommitsWait } from './activity.js';
 import { checksumFailures } from './checksum-failures.js';
 import { clients } from './clients.js';
-import { horizonHolders, idAges } from './horizon.js';
+import { horizonHolders, idAges, multixactMembers } from './horizon.js';
 import { missingHugePages } from './huge-pages.js';
 import { hbaErrors, identErrors, readFileSettings, type FileSettings } from './config-errors.js';
 import { connectionSlots } from './connection-slots.js';
@@ -23,7 +23,7 @@ import { replayBlockers } from '../promotion/replay-conflicts.js';
 import { lockBlockers } from './lock-blockers.js';
 
 const STATE = `
-  SELECT current_setting('server_version_num')::int AS version,
+  SELECT current_setting('server_version_num')::int AS version, pg_is_in_recovery() AS is_standby,
          current_setting('data_directory') AS data, current_setting('hba_file') AS hba,
          current_setting('ident_file') AS ident,
          current_setting('archive_mode') = 'always'
@@ -38,6 +38,7 @@ const MOST_ERRORS = 20;
 export interface ServerAnswer {
   readonly server: ServerCheckup;
   readonly dataDirectory: string;
+  readonly supplies: readonly Supply[];
 }
 
 /**
@@ -98,7 +99,11 @@ export function checkServer(
       clients: await clients(connection),
       missingHugePages: options.socketDir.startsWith('/') ? await missingHugePages(connection) : 0,
     };
-    return { server, dataDirectory };
+    // The standbys have the same data, and only a superuser may read this.
+    const isOwnPrimary = isChild && state['is_standby'] !== true;
+    const members = isOwnPrimary && multixactMembers(connection, Number(state['version']));
+    const supplies = (members && (await ifAllowed('pg_read_binary_file', members))) || [];
+    return { server, dataDirectory, supplies };
   });
 }
 

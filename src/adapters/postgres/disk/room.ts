@@ -4,6 +4,7 @@ import { NoRoom } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { withLinkedSignal } from '../../../util/time/deadline.js';
 import { ifExists } from '../../../util/files/if-exists.js';
+import { lacksInodes } from '../../../util/files/inodes.js';
 import { roundedSize } from '../../../domain/sizes.js';
 import { periodically } from '../../../util/tasks/periodically.js';
 
@@ -29,13 +30,15 @@ export interface DiskRoom {
   readonly device: number;
   readonly free: number;
   readonly size: number;
+  readonly lacksInodes: boolean;
 }
 
 export async function diskOf(folder: string): Promise<DiskRoom> {
   const found = await ifExists(Promise.all([stat(folder), statfs(folder)]));
   if (found === undefined) return diskOf(dirname(folder));
-  const [{ dev }, { bavail, blocks, bsize }] = found;
-  return { folder, device: dev, free: bavail * bsize, size: blocks * bsize };
+  const [{ dev }, disk] = found;
+  const { bavail, blocks, bsize } = disk;
+  return { folder, device: dev, free: bavail * bsize, size: blocks * bsize, lacksInodes: lacksInodes(disk) };
 }
 
 /** Keeps one job from filling any file system. */
@@ -55,7 +58,9 @@ export class Room {
     const disks = await Promise.all(
       needs.map(async ([folder, bytes]) => ({ ...(await diskOf(folder)), bytes })),
     );
-    for (const { folder, device, free, size } of disks) {
+    for (const { folder, device, free, size, ...disk } of disks) {
+      if (disk.lacksInodes)
+        return `the disk of ${folder} on ${this.#member} has run out of inodes, but ${this.#job} needs them. Delete small files there`;
       const bytes = disks.reduce((sum, one) => sum + (one.device === device ? one.bytes : 0), 0);
       const reserve = Math.min(size * this.#reserve.share, this.#reserve.most);
       if (free >= bytes + reserve) continue;

@@ -14,3 +14,5 @@ export const ofProxy = (found: Finding): Finding => ({ ...found, subject: `proxy
 
 /** For a finding whose text names its hosts, so that they are not shown twice. */
 export const unprefixed = (found: Finding): Finding => ({ ...found, subject: '' });
+
+export const counted = (count: number): string => String(count).replace(/\B(?=(\d{3})+$)/g, ',');

@@ -5,6 +5,7 @@ import { roundedSize } from '../../sizes.js';
 import { findings, problems } from '../catalogue.js';
 import type { Problem } from '../problem.js';
 import type { Words } from '../word.js';
+import { counted } from './phrases.js';
 
 const CHECK_RECEIVER = 'check the receiver of this slot on the primary';
 
@@ -33,8 +34,6 @@ export const heldBy = problems({
     active ? `let its receiver catch up or end its old transaction; if nobody needs it, stop it and ${drop(name, `on ${member}`)}`
       : synced ? CHECK_RECEIVER : `start its receiver; if that is gone for good, ${drop(name, `on ${member}`)}`],
 });
-
-const counted = (count: number): string => String(count).replace(/\B(?=(\d{3})+$)/g, ',');
 
 function wraparound(v: IdAge & { cause: Problem | undefined }, primary: string): Words {
   const { of, database, age, stopAge, cause } = v;

@@ -27,6 +27,8 @@ const GISTS: ReadonlyMap<string, (hosts: string, count: number) => string> = new
   'postgres-error': (hosts: string) => `PostgreSQL has died or does not start on ${hosts}`,
   'replay-blocked': (hosts: string) => `a query blocks the replay on ${hosts}`,
   'connections-used': (hosts: string) => `max_connections is nearly used up on ${hosts}`,
+  'inodes-run-out': (hosts: string) => `a disk runs out of inodes on ${hosts}`,
+  'multixact-members-run-out': () => 'the members of multixacts are running out',
   wraparound: () => 'transaction IDs are running out',
   'wraparound-stop': () => 'PostgreSQL refuses writes to prevent a wraparound',
 }));

@@ -39,7 +39,7 @@ const commandWords: readonly string[] = commandList.map(({ name }) => name);
 
 /** Parses the arguments of `pgcm`. Options may come before and after the command. */
 export function parseCommandLine(args: readonly string[]): Invocation {
-  const { positionals, secrets, flags, switches, problems } = readWords(args);
+  const { positionals, secrets, flags, switches, problems } = readWords(withPsqlApart(args));
   const [first, ...rest] = positionals;
   if (first === 'help' || switches.has('help')) {
     return helpFor(first === 'help' ? rest : positionals, secrets, flags.get('all')?.at(-1) === 'true');
@@ -68,6 +68,20 @@ export function parseCommandLine(args: readonly string[]): Invocation {
   const found = [...(problem === undefined ? [] : [problem]), ...problems, ...surplus];
   if (topic === 'version' && found.length === 0) return { kind: 'version' };
   return { kind: 'command', topic, flags, problems: found, ...(own.length > 0 && { words: own }) };
+}
+
+/** After `psql`, the first word that is no option of pgcm begins the arguments of psql. */
+function withPsqlApart(args: readonly string[]): readonly string[] {
+  const tokens = tokensOf(args);
+  const command = tokens.find(({ kind }) => kind === 'positional');
+  if (command === undefined || args[command.index] !== 'psql') return args;
+  const isOwn = (token: Token): boolean =>
+    token.kind === 'option' &&
+    (token.rawName === '--help' || (isFlag(token.name) && declaration(token.name).commands.includes('psql')));
+  const first = tokens.find((token) => token.index > command.index && !isOwn(token));
+  if (first === undefined) return args;
+  const rest = args.slice(first.index);
+  return [...args.slice(0, first.index), '--', ...rest.filter((_, at) => at !== rest.indexOf('--'))];
 }
 
 function adviceFor(topic: string | undefined, flags: ReadonlyMap<string, unknown>): string {

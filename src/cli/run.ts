@@ -8,6 +8,7 @@ import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import { Interrupted } from '../util/tasks/interrupt.js';
 import { loadInSmallHeap } from '../util/small-heap.js';
+import { changeBy } from './changes.js';
 import type { Command, CommandOutput } from './context.js';
 import { help } from './help.js';
 import { withAdviceOnRights } from './not-root.js';
@@ -169,7 +170,10 @@ async function runCommand(
     const { guardIdentity } = await import('../daemons/identity/guard.js');
     if (!(await guardIdentity(command, conduct, context))) return 0;
   }
-  return start(context);
+  const status = await start(context);
+  const change = status === 0 ? changeBy(command, context) : undefined;
+  if (change !== undefined) await (await import('./record-change.js')).recordChange(command, change, context);
+  return status;
 }
 
 /** These commands write a full log. The other commands log only warnings and errors. */

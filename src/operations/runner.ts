@@ -219,7 +219,8 @@ export class OperationRunner implements Service {
       case 'switchover': {
         // A switchover must not stop halfway, so it goes on if this process ends.
         const attempt = attemptOf(operation);
-        const job = { kind: next.hasMoved ? 'result' : 'move', to: next.operation.to, attempt } as const;
+        const { to, by } = next.operation;
+        const job = { kind: next.hasMoved ? 'result' : 'move', to, attempt, by } as const;
         const result = await unlessAborted(switchover(job, next.operation.switchoverOptions), signal);
         return withSteps({ ...withResult(next, result), stuck }, [''], false);
       }

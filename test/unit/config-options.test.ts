@@ -60,6 +60,8 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   'log-format': 'json',
   via: 'pg01',
   roles: 'shop',
+  since: '2h',
+  until: '1h',
   lost: 'pg01,pg02',
   token: 'hunter9',
   'token-file': '',

@@ -29,7 +29,7 @@ export const etcdRights = {
   'hand-over': { readwrite: ['coordination', 'journal'], read: ['entitlement'] },
   cleanup: { readwrite: ['lock', 'request', 'proxiesSeen'], read: ['proxies', 'coordination'] },
   create: { readwrite: ['entitlement'], read: ['coordination'] },
-  maintenance: { readwrite: ['coordination'] },
+  maintenance: { readwrite: ['coordination', 'journal'] },
   config: { readwrite: ['coordination'], read: ['journal'] },
   backup: { readwrite: ['coordination', 'repositories'], read: ['entitlement'] },
   import: { readwrite: ['coordination', 'repositories'] },

@@ -6,7 +6,8 @@ import type { Milliseconds } from '../../domain/time.js';
 import { EtcdBackupStore } from '../../adapters/etcd/stores/operations/backup-store.js';
 import { monotonic } from '../../util/time/clock.js';
 import { Latest } from '../../util/tasks/latest.js';
-import { requester, type Context, type Opened } from '../operations/request.js';
+import type { Context, Opened } from '../operations/request.js';
+import { requester } from '../../util/requester.js';
 import { progressLine } from '../../util/tasks/progress.js';
 import { oneLine } from '../../domain/one-line.js';
 

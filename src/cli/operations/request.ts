@@ -1,6 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import { hostname, userInfo } from 'node:os';
-import { env } from 'node:process';
 import { toolInstead } from '../../managers/registry.js';
 import type { ConfigOf } from '../../config/options.js';
 import type { Coordination, CoordinationStore } from '../../domain/cluster/coordination.js';
@@ -19,6 +17,7 @@ import type { OperationKind, KindRequests, CommonRequest } from '../../domain/op
 import { ended } from '../../domain/problems/operations/outcomes.js';
 import { uncoded, type Problem } from '../../domain/problems/problem.js';
 import { connected } from '../connected.js';
+import { requester } from '../../util/requester.js';
 
 /** What all commands that request an operation have in common. */
 export type Context = Omit<CommandContext<'reload'>, 'config'> & { readonly config: ConfigOf<'reload'> };
@@ -103,8 +102,6 @@ export async function unlessRefused(
     return 3;
   }
 }
-
-export const requester = (): string => `${env['SUDO_USER'] ?? userInfo().username}@${hostname()}`;
 
 /** @throws PgcmError `refused` on an application host */
 export async function requireOperator(config: Context['config']): Promise<void> {

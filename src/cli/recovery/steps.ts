@@ -1,5 +1,6 @@
 import { PgcmError } from '../../domain/errors.js';
 import type { Revision } from '../../domain/routing/route.js';
+import { requester } from '../../util/requester.js';
 import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
 import { keys, recoveryKeys } from '../../adapters/etcd/stores/keys.js';
 import { changesOf, replaceEtcd } from '../../operations/recovery/new-etcd.js';
@@ -159,7 +160,7 @@ export function finishingSteps(
           await forget({ name: lost, etcd, isExternalEtcd: !isOwnEtcd(config), log, signal });
         const [{ count }, at] = [noticeIn(plan.notice), new Date().toISOString()];
         const text = `${name} has become the primary in a recovery${plan.lost.length > 0 ? `, without ${plan.lost.join(', ')}` : ''}`;
-        const entry = { id: `recovery-${count}`, at, kind: 'recover', by: `root@${name}`, text };
+        const entry = { id: `recovery-${count}`, at, kind: 'recover', by: requester(), text };
         await new EtcdJournal(etcd).add({ ...entry, elapsed: undefined, outcome: undefined }, signal);
         await removeDurably(places.recovering);
       },

@@ -107,7 +107,9 @@ export const run: Command<'hand-over'> = async ({ config, log, signal, stdout })
   const polling = { what: 'waiting for a standby', every: 250, limit: SUCCESSOR_WAIT };
   await until(isDecided, polling, signal).finally(() => etcd.close());
   const result =
-    found.to === undefined ? undefined : await runSwitchover({ kind: 'move', to: found.to }, OPTIONS);
+    found.to === undefined
+      ? undefined
+      : await runSwitchover({ kind: 'move', to: found.to, by: `the shutdown of ${name}` }, OPTIONS);
   say(result === undefined ? found.whyNot : result.failure || `${found.to} is the primary now`);
   if (!found.isPrimary) return 0;
   const loss =

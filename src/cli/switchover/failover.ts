@@ -17,6 +17,7 @@ import { switchOverOrBack } from '../../operations/switchover/way-back.js';
 import { switchoverReport } from '../../adapters/etcd/stores/switchover/history-store.js';
 import { planJson } from '../text/json.js';
 import { Interrupted } from '../../util/tasks/interrupt.js';
+import { requester } from '../../util/requester.js';
 import { isAppHost, isOperator } from '../app-host.js';
 import type { Command, CommandContext } from '../context.js';
 import { apiEndpoints, apiIdentity, coordinationStore, openEtcd } from '../../daemons/parts.js';
@@ -52,7 +53,7 @@ export async function runFailover(
   const [job, attempt] = env[ATTEMPT_VARIABLE]?.split(' ') ?? [];
   const id = attempt === undefined ? randomUUID() : idInAttempt(attempt, randomUUID().slice(0, 8));
   const ofCaller = await callerFindings(config, apis, signal);
-  const context = wireSwitchover(config, { etcd, apis, ofCaller, log }, { id, pid });
+  const context = wireSwitchover(config, { etcd, apis, ofCaller, log }, { id, pid, by: requester() });
   try {
     if (config['for-upgrade'] !== '') {
       const { holdPause, tryPause } = await import('../../operations/switchover/upgrade-pause.js');

@@ -12,6 +12,7 @@ import { ATTEMPT_VARIABLE, resultOf } from '../../operations/switchover/attempt-
 import { exitStatus } from '../../operations/switchover/outcome.js';
 import { monotonic } from '../../util/time/clock.js';
 import { programFile } from '../../util/files/package-root.js';
+import { REQUESTER_VARIABLE } from '../../util/requester.js';
 import { parseCommandLine } from '../parse.js';
 import { switchoverPlan } from '../text/json.js';
 import { switchoverArguments } from './switchover-flags.js';
@@ -39,7 +40,7 @@ export async function runSwitchover(
     return whyRefused(job.of, ({ kind, subject }) => subject === job.of && memberKinds.has(kind), options);
   const args = ['--json', `--to=${job.to}`, '--dry-run=false'];
   const { status, output } = await outputOf(
-    spawnFailover(args, options, job.attempt && `${job.kind} ${job.attempt}`),
+    spawnFailover(args, options, job.attempt && `${job.kind} ${job.attempt}`, job.by),
   );
   if (job.kind === 'result' && output.length === 0) return NO_REPORT;
   try {
@@ -106,11 +107,18 @@ export function spawnFailover(
   args: readonly string[],
   options: SwitchoverOverrides,
   attempt?: string,
+  by?: string,
 ): ChildProcessByStdio<null, Readable, null> {
   return spawn(execPath, [programFile(), 'failover', ...args, ...switchoverArguments(options)], {
     stdio: ['ignore', 'pipe', 'inherit'],
     detached: true,
-    env: { ...env, ...sharedOptions(), NOTIFY_SOCKET: undefined, [ATTEMPT_VARIABLE]: attempt },
+    env: {
+      ...env,
+      ...sharedOptions(),
+      NOTIFY_SOCKET: undefined,
+      [ATTEMPT_VARIABLE]: attempt,
+      [REQUESTER_VARIABLE]: by,
+    },
   });
 }
 

@@ -44,7 +44,7 @@ interface Adapters extends Required<Pick<SwitchoverContext, 'apis' | 'ofCaller' 
 export function wireSwitchover(
   config: ConfigOf<'failover'>,
   { etcd, apis, ofCaller, log }: Adapters,
-  { id, pid }: Pick<SwitchoverContext['holder'], 'id' | 'pid'>,
+  holder: Pick<SwitchoverContext['holder'], 'id' | 'pid' | 'by'>,
 ): SwitchoverContext {
   const masterKey = config['etcd-postgres-master-key'];
   const followed = withFastPolls(config);
@@ -68,7 +68,7 @@ export function wireSwitchover(
       alarms: etcdAlarms(etcd),
     },
     switchoverOptions(config),
-    { id, host: hostname(), pid, since: new Date().toISOString() },
+    { ...holder, host: hostname(), since: new Date().toISOString() },
   );
   return context;
 }

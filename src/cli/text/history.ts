@@ -40,12 +40,12 @@ function entryLines({ at, kind, by, text, elapsed, outcome }: JournalEntry): rea
 }
 
 function reportLines(report: SwitchoverReport): readonly string[] {
-  const { from, to, steps } = report;
+  const { from, to, steps, by } = report;
   const move = `${from?.name ?? 'not known'} -> ${to?.name ?? 'not known'}`;
   return [
     `${report.startedAt}  ${report.outcome} (exit status ${report.status})  ${move}`,
     `  ${report.message}`,
-    `  took ${formatSpan(report.elapsed)}; ${describePause(report, formatSpan)}`,
+    `  took ${formatSpan(report.elapsed)}; ${describePause(report, formatSpan)}${by ? `; asked for by ${by}` : ''}`,
     ...(steps.length === 0
       ? []
       : [`  ${steps.map(({ name, ms }) => `${name} ${formatSpan(ms)}`).join(', ')}`]),

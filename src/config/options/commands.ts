@@ -86,4 +86,13 @@ export const operating = [...requesting, 'operations', 'cancel'] as const;
 export const moving = ['failover', 'config', 'restart', 'maintenance', 'upgrade'] as const;
 /** The commands that read the status of the cluster. */
 export const looking = ['status', 'report'] as const;
-export const api = ['supervise', 'failover', 'cleanup', 'recover', 'salvage', ...looking] as const;
+export const api = [
+  'supervise',
+  'failover',
+  'cleanup',
+  'recover',
+  'salvage',
+  'clients',
+  'logs',
+  ...looking,
+] as const;

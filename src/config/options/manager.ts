@@ -10,7 +10,19 @@ export const managerOptions = {
   'cluster-manager': option({
     kind: choice(...managerNames),
     default: 'pacemaker',
-    commands: ['supervise', 'adopt', 'recover', 'failover', 'cleanup', ...looking, ...operating, 'hand-over'],
+    commands: [
+      'supervise',
+      'adopt',
+      'recover',
+      'failover',
+      'cleanup',
+      ...looking,
+      ...operating,
+      'hand-over',
+      'clients',
+      'logs',
+      'psql',
+    ],
     explain:
       'The program that decides which member is the primary. With "pacemaker", pgcm supervise runs on ' +
       'each Postgres node. With "patroni", pgcm supervise can run on any host, and uses the REST API of ' +
@@ -52,6 +64,7 @@ export const managerOptions = {
       'repair-etcd',
       'proxy',
       'notify',
+      'psql',
     ],
     explain:
       'Only if pgcm runs PostgreSQL: the name of this member. This includes clusters that use Pacemaker ' +

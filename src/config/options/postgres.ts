@@ -7,14 +7,14 @@ export const postgresOptions = {
   'postgres-socket-dir': option({
     kind: path('refused'),
     default: '/var/run/postgresql',
-    commands: [...native, 'adopt', 'cluster-config', 'stop-postgres'],
+    commands: [...native, 'adopt', 'cluster-config', 'stop-postgres', 'psql'],
     explain:
       'The socket directory of the local PostgreSQL. To connect over TCP, set this option to a host name.',
   }),
   'postgres-port': option({
     kind: port(),
     default: 5432,
-    commands: ['init', ...native, 'adopt', 'cluster-config', 'stop-postgres'],
+    commands: ['init', ...native, 'adopt', 'cluster-config', 'stop-postgres', 'psql'],
     explain: 'The port of the local PostgreSQL. Hosts that join get the one that pgcm init was given.',
   }),
   'postgres-user': option({
@@ -59,7 +59,7 @@ export const postgresOptions = {
   'replication-user': option({
     kind: text({ empty: 'refused' }),
     default: 'postgres',
-    commands: [...native, 'stop-postgres'],
+    commands: [...native, 'stop-postgres', 'psql'],
     explain:
       'Only if pgcm runs PostgreSQL: the role that pgcm uses to update synchronous_standby_names on the ' +
       'local PostgreSQL. This role connects to the database postgres. Use a superuser, because pgcm also ' +
@@ -87,7 +87,7 @@ export const postgresOptions = {
       'alone. With "strict", clients wait until a standby is back.',
   }),
   'postgres-data-dir': optionalPath({
-    commands: ['init', 'leave', ...native, 'adopt', 'cluster-config', 'stop-postgres'],
+    commands: ['init', 'leave', ...native, 'adopt', 'cluster-config', 'stop-postgres', 'psql'],
     explain:
       'The data directory of the local PostgreSQL. For pgcm init, the default is /var/lib/postgresql/VERSION/pgcm, ' +
       'and hosts that join get the same path. Otherwise, if pgcm runs PostgreSQL, you must set this option. If ' +

@@ -1,7 +1,7 @@
 import { choice, duration, port } from '../kinds.js';
 import { hostText } from '../network-kinds.js';
 import { operating } from './commands.js';
-import { option, toggle, optionalPath, optionalText } from './declare.js';
+import { byCommand, option, toggle, optionalPath, optionalText } from './declare.js';
 
 /** What the commands print, and `pgcm cleanup`. */
 export const reportOptions = {
@@ -22,17 +22,20 @@ export const reportOptions = {
       'Prints a JSON document on stdout instead of text. docs/reference/records.md describes this document.',
   }),
   verbose: toggle({
-    commands: ['status'],
-    explain: 'Also shows timelines, every proxy, the lock, the certificates and the latest events.',
+    commands: ['status', 'clients'],
+    ...byCommand({
+      status: 'Also shows timelines, every proxy, the lock, the certificates and the latest events.',
+      clients: 'Gives each client a line, with its port, its TLS and its process in PostgreSQL.',
+    }),
   }),
   watch: toggle({
-    commands: ['status'],
-    explain: 'Shows the status live, with the latest events, until you press q. Needs a terminal.',
+    commands: ['status', 'clients'],
+    explain: 'Shows a live view until you press q. Needs a terminal.',
   }),
   'watch-interval': option({
     kind: duration(),
     default: 1_000,
-    commands: ['status'],
+    commands: ['status', 'clients'],
     explain:
       'With --watch: the pause between two looks at the cluster. Each look asks etcd and every node. ' +
       'Clients do not notice this.',

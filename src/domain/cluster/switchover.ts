@@ -187,6 +187,8 @@ export interface SwitchoverReport {
   /** The host on which `pgcm failover` ran. */
   readonly host: string;
   readonly pid: number;
+  /** Who has asked for it. */
+  readonly by?: string | undefined;
   /** A timestamp in RFC 3339 format. */
   readonly startedAt: string;
   readonly elapsed: Milliseconds;

@@ -213,7 +213,12 @@ export type SwitchoverJob =
    * The result of this attempt, which an earlier planner may have begun. Only `move` begins it otherwise.
    * The id of the switchover starts with `attempt`, if there is one.
    */
-  | { readonly kind: 'move' | 'result'; readonly to: string; readonly attempt?: string };
+  | {
+      readonly kind: 'move' | 'result';
+      readonly to: string;
+      readonly attempt?: string;
+      readonly by?: string;
+    };
 
 /** Names the switchover that the operation runs in its current step. */
 export const attemptOf = ({ id, steps }: Operation): string => `${id}.${steps.length}`;

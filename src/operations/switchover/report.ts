@@ -21,6 +21,7 @@ export function reportOf(
     id: holder.id,
     host: holder.host,
     pid: holder.pid,
+    ...(holder.by !== undefined && { by: holder.by }),
     startedAt: holder.since,
     elapsed,
     outcome,

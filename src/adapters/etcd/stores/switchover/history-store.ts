@@ -126,6 +126,7 @@ const reportFields = sparse(
     id: id('The id of the switchover.'),
     host: text(256, 'The host on which pgcm failover ran.'),
     pid: count('The process id of pgcm failover.'),
+    by: text(200, 'Who asked for it. Omitted by 0.6.0.').optional(),
     started_at: date('When the switchover began.'),
     elapsed_ms: duration('How long the switchover took.'),
     outcome: text(64, 'The result in one word.'),

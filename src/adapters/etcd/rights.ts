@@ -46,6 +46,9 @@ export const etcdRights = {
     ],
   },
   history: { read: ['history', 'journal'] },
+  clients: { read: ['coordination', 'proxiesSeen'] },
+  logs: { read: ['coordination'] },
+  psql: { read: ['topology'] },
   'show-uri': { read: ['route', 'topology'] },
 } as const satisfies Readonly<Record<string, Rights>>;
 

@@ -12,6 +12,8 @@ import { abortOnSignals } from './util/tasks/interrupt.js';
 function output(stream: NodeJS.WriteStream & { readonly fd: number }): CommandOutput & { failure?: Error } {
   const out: CommandOutput & { failure?: Error } = {
     write: (text) => void stream.write(text),
+    deliver: (text) =>
+      new Promise((resolve, reject) => stream.write(text, (error) => (error ? reject(error) : resolve()))),
     isTerminal: stream.isTTY,
     terminal: terminalOf(stream, () => process.stdin, process.env),
     makePrivate() {

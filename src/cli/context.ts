@@ -7,6 +7,8 @@ import type { Terminal } from './terminal/device.js';
 /** stdout or stderr. Writing never throws, even if the reader has closed the stream. */
 export interface CommandOutput {
   write(text: string): void;
+  /** Like `write`, for a text that must not get lost. @throws Error if it was not written */
+  readonly deliver?: ((text: string) => Promise<void>) | undefined;
   /** Whether the output goes to a terminal. */
   readonly isTerminal: boolean;
   /** Set if that terminal can show more than plain lines. */

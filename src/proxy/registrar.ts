@@ -47,6 +47,7 @@ export interface RegistrarOptions {
   /** One for each endpoint. */
   readonly slowQueues?: readonly Latest<PoolQueue | undefined>[];
   readonly awaitsRoles?: Latest<boolean> | undefined;
+  readonly loginsRevision?: Latest<number | undefined> | undefined;
   readonly shutOut?: Latest<readonly ShutOut[]> | undefined;
   readonly pooledTools?: Latest<readonly PooledTool[]> | undefined;
   readonly rehearsal?: Latest<ProxyRehearsal> | undefined;
@@ -167,7 +168,9 @@ export class Registrar implements Service {
           pauses.status,
           ...(this.#options.mostPooled ?? []),
           ...(this.#options.slowQueues ?? []),
-          ...[this.#options.shutOut, this.#options.awaitsRoles].filter((one) => one !== undefined),
+          ...[this.#options.shutOut, this.#options.awaitsRoles, this.#options.loginsRevision].filter(
+            (one) => one !== undefined,
+          ),
           hold,
           this.#inspections,
           this.#public,
@@ -268,6 +271,9 @@ export class Registrar implements Service {
       ...(this.#public.value.length > 0 ? { publicAddresses: this.#public.value } : {}),
       ...(this.#listen.value && { listen: this.#listen.value }),
       ...(this.#options.awaitsRoles?.value === true && { awaitsRoles: true }),
+      ...(this.#options.loginsRevision?.value !== undefined && {
+        loginsRevision: this.#options.loginsRevision.value,
+      }),
       ...(shutOut.length > 0 ? { shutOut } : {}),
       ...(inspections.some(({ cannotPrepare }) => cannotPrepare) ? { preparesStatements: false } : {}),
       ...(this.#packetRuleError.value !== undefined && { packetRuleError: this.#packetRuleError.value }),

@@ -107,7 +107,14 @@ function apiOf(endpoint: string, node: Partial<NodeService>, dead: AbortSignal):
   const call = async <
     M extends Exclude<
       keyof NodeService,
-      'on' | 'recovery' | 'upgradeFile' | 'rehearse' | 'prepareMove' | 'forecastMove' | 'mappedBuffers'
+      | 'on'
+      | 'databases'
+      | 'recovery'
+      | 'upgradeFile'
+      | 'rehearse'
+      | 'prepareMove'
+      | 'forecastMove'
+      | 'mappedBuffers'
     >,
   >(
     method: M,

@@ -14,6 +14,7 @@ import { optionalInt64Text } from './fields.js';
 import { forecastResponse, inspectResponse } from './inspection.js';
 import {
   anyMessage,
+  databasesMessage,
   endSessionsResponse,
   healthCheckResponse,
   mandateMessage,
@@ -132,6 +133,9 @@ function callsWith(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close'> {
     },
     async recovery(notice, timeout, signal) {
       return (await call('recovery', { notice }, recoveryMessage, timeout, signal)).notice;
+    },
+    async databases(json, timeout, signal) {
+      return (await call('databases', { json }, databasesMessage, timeout, signal)).json;
     },
     async upgradeFile(part, timeout, signal) {
       const { exists, data } = await call('upgrade_file', part, upgradeFileResponse, timeout, signal);

@@ -14,6 +14,7 @@ import { forecastRequest, forecastResponse, inspectResponse } from './inspection
 import {
   anyMessage,
   checkpointRequest,
+  databasesMessage,
   MEMBER,
   mappedBuffersRequest,
   endSessionsRequest,
@@ -69,6 +70,7 @@ export function handlers(node: Partial<NodeService>, host: CallHost): Record<str
 }
 
 interface Context {
+  readonly caller: ApiCaller;
   readonly signal: AbortSignal;
   /** Aborts `work` shortly before the caller's timeout. */
   readonly inTime: <T>(work: (signal: AbortSignal) => Promise<T>) => Promise<T>;
@@ -116,6 +118,10 @@ const RPCS: Readonly<Record<string, Rpc>> = {
     const data = await node.upgradeFile(part);
     return { exists: data !== undefined, data };
   }),
+  // The history says who has made each change.
+  databases: rpc('restricted', databasesMessage, async (node, { json }, { caller, signal }) => ({
+    json: await node.databases(json, caller.name, signal),
+  })),
   // A probe has side effects. On a primary, a probe consumes a transaction ID. On a standby, a probe makes
   // `pgcm supervise` expect a promotion and poll more often.
   probe: rpc('restricted', probeRequest, async (node, { wait_ms }, { signal }) => {
@@ -245,6 +251,7 @@ function handler(
         if (served.kind !== 'read') requireOperator(caller, name);
         const inTime: Context['inTime'] = (work) => withinCallerTimeout(call, gone.signal, work);
         const response = await served.answer(serviceFor(node, call), request, {
+          caller,
           signal: gone.signal,
           inTime,
         });

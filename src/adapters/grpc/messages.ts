@@ -132,6 +132,8 @@ export const recordSeenResponse = z.object({
   counter: int64.pipe(z.number().min(0)),
 });
 
+export const databasesMessage = z.object({ json: z.string() });
+
 export const recoveryMessage = z.object({ notice: z.string() });
 
 export const probeResponse = z.object({

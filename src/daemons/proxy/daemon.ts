@@ -352,6 +352,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     mostPooled: keepers.map(({ most }) => most),
     slowQueues: waiting.map(({ lasting }) => lasting),
     awaitsRoles: clients?.awaitsRoles,
+    loginsRevision: clients?.revision,
     shutOut: clients?.shutOut,
     pooledTools: pooled?.tools,
     rehearsal: rehearsal?.state,

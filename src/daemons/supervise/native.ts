@@ -142,7 +142,8 @@ export async function nativeOptions(
     lastKnown: new LastKnownFile(stateDirectory, config['postgres-timeout']),
     replication: new PostgresReplication(local),
     disconnect: (standbys, signal) => disconnectStandbys(local, standbys, signal),
-    roles: config['api-tls-cert'] === places.cert ? hostRoleKeeper(etcd, options.local, log) : undefined,
+    roles:
+      config['api-tls-cert'] === places.cert ? hostRoleKeeper({ etcd, config, options, log }) : undefined,
     onKeys: (kvs) => recovery?.keeper?.see(kvs),
     memory: {
       read: seenRecord(stateDirectory, config['postgres-timeout']),

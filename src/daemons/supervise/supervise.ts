@@ -1,6 +1,7 @@
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import type { ApiAccess } from '../../adapters/grpc/access.js';
 import { nodeApi } from '../../adapters/grpc/client.js';
+import type { NodeService } from '../../domain/cluster/node-api.js';
 import { apiServer } from '../../adapters/grpc/server.js';
 import type { PostgresTls } from '../../adapters/postgres/client/login.js';
 import { LocalPostgres } from '../../adapters/postgres/client/postgres.js';
@@ -152,7 +153,9 @@ async function besidePostgres(opened: Opened): Promise<number> {
   const http = superviseHttp(await httpParts(opened), daemon, bouncers, { doctor, report });
   try {
     const { answer, services = [] } = opened.recovery ?? {};
-    const node = Object.assign(daemon.node, answer && { recovery: answer });
+    const databases: NodeService['databases'] = async (...call) =>
+      (await import('./databases.js')).answerDatabaseOrder({ config, etcd, log }, ...call);
+    const node = Object.assign(daemon.node, answer && { recovery: answer }, { databases });
     return await serve(
       opened,
       { node, services: [...daemon.services, ...services, registration] },

@@ -45,14 +45,23 @@ export function whyNotServable(serves: readonly string[]): string | undefined {
 }
 
 const FIELD = String.raw`(?:"[^"\n]*"|,[ \t]*|[^\s",#])+`;
+const NAME = /(?:"[^"]*"|[^\s",])+/g;
 const RULE = new RegExp(String.raw`^([ \t]*host\w*[ \t]+${FIELD}[ \t]+)(${FIELD})`, 'gm');
 
 /** Extends each rule of pg_hba.conf that names the group to its members. The rule still covers the group itself. */
 export function withHostRoles(rules: string): string {
   const extend = (name: string): string =>
     name.replaceAll('"', '') === PROXY_ROLE ? `+${PROXY_ROLE}` : name;
+  return withRoleNames(rules, (field) => field.replace(NAME, extend));
+}
+
+/** Changes the field for the roles in each rule for TCP. `names` keep their quotes. */
+export function withRoleNames(
+  rules: string,
+  change: (field: string, names: readonly string[]) => string,
+): string {
   return rules.replace(
     RULE,
-    (_rule, start: string, roles: string) => start + roles.replace(/(?:"[^"]*"|[^\s",])+/g, extend),
+    (_rule, start: string, field: string) => start + change(field, field.match(NAME) ?? []),
   );
 }

@@ -119,6 +119,8 @@ export interface NodeService {
   recordSeen(signal: AbortSignal): Promise<SeenRecord | undefined>;
   /** Takes the caller's signed notice of a recovery, and returns this node's. An empty text means none. */
   recovery?(notice: string): Promise<string>;
+  /** Takes an order of `pgcm database`, and returns the answer, both as JSON. Only a native cluster has this call. */
+  databases?(order: string, caller: string, signal: AbortSignal): Promise<string>;
   /** Returns undefined if the file does not exist yet. Only a native cluster has this call. */
   upgradeFile?(part: BundlePart): Promise<Buffer | undefined>;
   /** Returns the results of a rehearsal that began within `maxAge`. Only where pgcm runs PostgreSQL. */
@@ -196,6 +198,7 @@ export interface NodeApi {
   ) => Promise<MappedBuffers>;
   recordSeen(timeout: Limit, signal: AbortSignal): Promise<SeenRecord | undefined>;
   recovery?(notice: string, timeout: Limit, signal: AbortSignal): Promise<string>;
+  databases?(order: string, timeout: Limit, signal: AbortSignal): Promise<string>;
   upgradeFile?(part: BundlePart, timeout: Limit, signal: AbortSignal): Promise<Buffer | undefined>;
   readonly rehearse?: (maxAge: Milliseconds, timeout: Limit, signal: AbortSignal) => Promise<MemberRehearsal>;
   /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */

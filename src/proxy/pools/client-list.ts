@@ -1,6 +1,7 @@
 import type { Address } from '../../domain/address.js';
 import type { Bouncer } from '../../domain/routing/bouncer.js';
 import { whyNotListed, type ClientRole, type ShutOut } from '../../domain/routing/client-names.js';
+import { REVISION_ROW } from '../../domain/cluster/services.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -66,6 +67,8 @@ export class ClientList implements Service {
   readonly shutOut = new Latest<readonly ShutOut[]>([]);
   /** True until the PgBouncers that run have got the roles from this process. */
   readonly awaitsRoles = new Latest(true);
+  /** The last change of `pgcm database` that all PgBouncers have read. */
+  readonly revision = new Latest<number | undefined>(undefined);
   readonly #options: ClientListOptions;
   /**
    * The PgBouncers that have not read the current file. The proxy sends RELOAD to PgBouncer at startup, so this set
@@ -107,7 +110,8 @@ export class ClientList implements Service {
     const { file, admin, bouncers, primary, copyRules } = this.#options;
     const address = primary();
     if (address === undefined) return;
-    const roles = await this.#admitted(address, signal);
+    const found = await this.#admitted(address, signal);
+    const roles = found.filter(({ name }) => name !== REVISION_ROW);
     const text = fileOf([admin, ...roles]);
     // An error in pg_hba.conf must not keep new passwords from PgBouncer.
     const writes = await Promise.allSettled([
@@ -121,6 +125,8 @@ export class ClientList implements Service {
     const results = await Promise.allSettled(bouncers.map((bouncer) => this.#serve(bouncer, signal)));
     if (this.awaitsRoles.value && writes[0].status === 'fulfilled') this.awaitsRoles.set(false);
     for (const result of [...writes, ...results]) if (result.status === 'rejected') throw result.reason;
+    const revision = Number(found.find(({ name }) => name === REVISION_ROW)?.secret) || undefined;
+    if (this.#outdated.size === 0 && revision !== this.revision.value) this.revision.set(revision);
   }
 
   async #admitted(primary: Address, signal: AbortSignal): Promise<readonly ClientRole[]> {

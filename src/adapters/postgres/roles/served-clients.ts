@@ -1,4 +1,5 @@
 import { HOST_ROLE, ORDINARY, PROXY_ROLE } from '../../../domain/cluster/host-logins.js';
+import { REVISION_ROW, ROLE_MARK } from '../../../domain/cluster/services.js';
 import { isTrustedOwner } from '../../../domain/routing/session-settings.js';
 
 /**
@@ -11,6 +12,11 @@ export const PRIVILEGED_ROLES = `
       'pg_read_all_data', 'pg_write_all_data', 'pg_read_server_files', 'pg_write_server_files', 'pg_execute_server_program')
     UNION SELECT member, through FROM privileged JOIN pg_auth_members ON roleid = id)
   SELECT pg_get_userbyid(id)::text AS name, min(pg_get_userbyid(through)::text) AS through FROM privileged GROUP BY id`;
+
+/** SQL for the number of the last change of a password by `pgcm database`. Null if there was none. */
+export const LOGINS_REVISION = `
+  SELECT max(substring(description FROM '^${ROLE_MARK}[^,]+, revision ([0-9]{1,9})$')::int) AS revision
+  FROM pg_shdescription WHERE classoid = 'pg_authid'::regclass`;
 
 /**
  * The body of pgcm.served_clients(), which filters pgcm.clients() for the host that has logged in. The host's list is
@@ -32,7 +38,8 @@ export const SERVED_CLIENTS = `
       SELECT c.name::text, c.secret::text FROM pgcm.clients() AS c
       LEFT JOIN (${PRIVILEGED_ROLES}) AS p ON p.name = c.name::text COLLATE "C"
       WHERE c.name::text COLLATE "C" !~ '${HOST_ROLE.source}|^${PROXY_ROLE}$'
-        AND (c.name::text <> '${ORDINARY}' AND list ? c.name::text OR p.name IS NULL AND list ? '${ORDINARY}');
+        AND (c.name::text <> '${ORDINARY}' AND list ? c.name::text OR p.name IS NULL AND list ? '${ORDINARY}')
+      UNION ALL SELECT '${REVISION_ROW}', revision::text FROM (${LOGINS_REVISION}) AS last WHERE revision IS NOT NULL;
   END`;
 
 /** The names of the roles that a host would serve, if they were not privileged. */

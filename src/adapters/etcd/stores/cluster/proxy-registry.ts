@@ -199,6 +199,9 @@ export const proxyState = new StoredRecord<ProxyState>(
       awaits_roles: flag(
         'True until the proxy has first copied the roles to PgBouncer. Otherwise absent.',
       ).optional(),
+      logins_revision: count(
+        'The last change of a password by `pgcm database` that all its PgBouncers have read. Absent if there is none.',
+      ).optional(),
       shut_out: list(
         object({
           name: text(256, 'The role or the database.'),

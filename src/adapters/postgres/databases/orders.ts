@@ -1,0 +1,83 @@
+import { z } from 'zod';
+import { whyNoServiceName } from '../../../domain/cluster/services.js';
+import { PgcmError } from '../../../domain/errors.js';
+import { causeOf, withConnection, type PostgresOptions, type Session } from '../client/connection.js';
+import { quoteText } from '../settings/settings.js';
+import { admitService, createService, retireLogin, rotateLogin } from './changes.js';
+import { planRetirement } from './plans.js';
+import { survey, surveyRoles } from './survey.js';
+
+/** What `pgcm database` can ask of a member. No order carries SQL, or a password in plain text. */
+
+const service = z.string().refine((name) => whyNoServiceName(name) === undefined);
+const role = z.string().regex(/^\P{Cc}{1,63}$/u);
+const login = z.object({ role, verifier: z.string().regex(/^SCRAM-SHA-256\$\d+:[\w+/=$:]+$/) });
+/** Who has asked, for the history. */
+const by = z.string().max(200);
+
+export const databaseOrder = z.discriminatedUnion('kind', [
+  z.object({ kind: z.literal('survey'), withSizes: z.boolean() }),
+  z.object({ kind: z.literal('create'), name: service }),
+  z.object({ kind: z.literal('admit'), name: service, logins: z.array(login).min(1).readonly(), by }),
+  z.object({ kind: z.literal('rotate'), role, login, by }),
+  z.object({ kind: z.literal('retire'), role, by }),
+  z.object({ kind: z.literal('sessions'), role, terminates: z.boolean() }),
+]);
+
+export type DatabaseOrder = z.infer<typeof databaseOrder>;
+
+/** The answer to `sessions`. */
+export const roleSessions = z.array(z.object({ address: z.string(), idleMs: z.number() }));
+
+/** Adds an entry to the history. */
+type Recorder = (by: string, text: string) => Promise<void>;
+
+/** After these errors, the same order can succeed on the next primary, or a moment later. */
+const PASSING = /^(08|57|53300|25006|40)/;
+
+/** @throws PgcmError `no-primary` on a standby, `refused` if repeating cannot help, or else `unavailable` */
+export async function carryOut(
+  order: DatabaseOrder,
+  local: PostgresOptions,
+  record: Recorder,
+  signal: AbortSignal,
+): Promise<unknown> {
+  // CREATE DATABASE takes as long as its template needs. The caller's signal ends the work.
+  const inDatabase = <T>(database: string, work: (session: Session) => Promise<T>): Promise<T> =>
+    withConnection({ ...local, database }, Infinity, signal, work);
+  const perform = async (session: Session): Promise<unknown> => {
+    if (order.kind === 'sessions') return sessionsOf(session, order.role, order.terminates);
+    const [server] = await session.query('SELECT pg_is_in_recovery() AS is_standby');
+    if (server?.['is_standby'] !== false) throw new PgcmError('no-primary', 'this member is a standby');
+    switch (order.kind) {
+      case 'survey':
+        return survey(session, order.withSizes);
+      case 'create':
+        return createService(session, order.name, (sql) => inDatabase(order.name, (one) => one.query(sql)));
+      case 'admit':
+        if (await admitService(session, order.name, order.logins))
+          await record(order.by, `database add ${order.name}`);
+        return null;
+      case 'rotate':
+        if (await rotateLogin(session, order.role, order.login))
+          await record(order.by, `database rotate ${order.role}: ${order.login.role} has a new password`);
+        return null;
+      case 'retire':
+        if (await retireLogin(session, order.role)) await record(order.by, `database retire ${order.role}`);
+        return null;
+    }
+  };
+  return inDatabase(local.database, perform).catch((error: unknown) => {
+    const state = causeOf(error);
+    if (state === undefined || PASSING.test(state)) throw error;
+    throw new PgcmError('refused', 'PostgreSQL has refused a statement', { cause: error });
+  });
+}
+
+async function sessionsOf(session: Session, name: string, terminates: boolean): Promise<unknown> {
+  if (terminates) planRetirement(name, await surveyRoles(session));
+  return session.query(`
+    SELECT coalesce(host(client_addr), 'a local socket') AS address, ${terminates ? 'pg_terminate_backend(pid),' : ''}
+      CASE WHEN state = 'idle' THEN extract(epoch FROM clock_timestamp() - state_change) * 1000 ELSE 0 END::float8 AS "idleMs"
+    FROM pg_stat_activity WHERE usename = ${quoteText(name)} AND backend_type = 'client backend'`);
+}

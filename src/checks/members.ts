@@ -1,3 +1,7 @@
+import { isSameHost } from '../domain/address.js';
+import type { SlotHolder } from '../domain/checks/checkup.js';
+import { foreign } from '../domain/problems/problem.js';
+import { slotOf } from '../domain/replication/entitlement.js';
 import type { TopologyMember } from '../domain/cluster/topology.js';
 import type { WalSender } from '../domain/checks/inspection.js';
 import type { PublishedMember } from '../domain/cluster/published-topology.js';
@@ -8,6 +12,7 @@ import {
   checkupOf,
   isNative,
   labelOf,
+  primaryNode,
   reportOf,
   topologyOf,
   valueOf,
@@ -152,7 +157,7 @@ export function memberFindings(facts: Facts): readonly Finding[] {
 }
 
 function whatIsWrong(
-  { name, online, role, streaming, timeline }: MemberStatus,
+  { name, address, online, role, streaming, timeline }: MemberStatus,
   members: readonly MemberStatus[],
   facts: Facts,
 ): Finding | undefined {
@@ -164,8 +169,21 @@ function whatIsWrong(
   if (online === false && manager.isNative) return statusFinding('member-unreported', name, { isSpare });
   if (online === false) return statusFinding('member-offline-in-manager', name);
   const state = reportOf(facts, name)?.state ?? '';
+  const error = checkupOf(facts.nodes.find((node) => node.name === name))?.receiverError;
+  const stream = { ...manager, receiver: error === undefined ? undefined : foreign(error) };
   if (role === 'stopped' || state === 'unknown')
-    return statusFinding('member-postgres-unusable', name, { ...manager, state });
+    return statusFinding('member-postgres-unusable', name, {
+      ...(state === 'starting' ? stream : manager),
+      state,
+    });
   if (role !== 'standby' || streaming !== false) return undefined;
-  return statusFinding('member-without-wal', name, { ...manager, timeline });
+  const slot = slotOf(name);
+  const holder = checkupOf(primaryNode(facts))?.server?.slots.find((one) => one.name === slot)?.holder;
+  return holder === undefined || isMember(holder, name, address)
+    ? statusFinding('member-without-wal', name, { ...stream, timeline })
+    : statusFinding('member-slot-taken', name, { ...stream, ...holder, slot });
 }
+
+/** A copy can have the member's name too. A loopback address does not tell the two apart. */
+const isMember = ({ application, address: from }: SlotHolder, name: string, address: string): boolean =>
+  application === name && (address === '' || /^(127\.|::1$)/.test(from) || isSameHost(from, address));

@@ -13,6 +13,7 @@ export function checkupWith(server: Partial<ServerCheckup> = {}, more: Partial<C
     spool: undefined,
     failure: undefined,
     supplies: [],
+    receiverError: undefined,
     server: {
       ...{ configErrors: [], pendingRestart: [], settings: [], uncompared: [], weakCommits: [] },
       ...{ readOnly: false, commitsWait: undefined, replayPaused: false, archive: undefined },
@@ -39,6 +40,7 @@ export function slotWith(name: string, parts: Partial<Slot> = {}): Slot {
     xminAge: 0,
     retained: 0,
     oversized: false,
+    holder: undefined,
     ...parts,
   };
 }

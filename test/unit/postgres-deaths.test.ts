@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Deaths } from '../../src/member/duties/deaths.js';
-import { lastDeath, lastError } from '../../src/adapters/postgres/process/log-reasons.js';
+import { lastDeath, lastError, lastReceiverError } from '../../src/adapters/postgres/process/log-reasons.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -43,6 +43,29 @@ describe("the reason in PostgreSQL's log", () => {
   it('may come from before the log is set up', () => {
     const text = 'postgres: error while loading shared libraries: libicu.so';
     assert.equal(lastError(text), text);
+  });
+});
+
+describe('the error of a WAL receiver', () => {
+  const failed =
+    '[7] FATAL:  could not start WAL streaming: ERROR:  replication slot "pg02" is active for PID 9';
+
+  it('is the last one, until the standby streams again', () => {
+    const text = log(
+      '[6] FATAL:  could not connect to the primary server: refused',
+      failed,
+      '[2] LOG:  waiting',
+    );
+    assert.match(lastReceiverError(text) ?? '', /^could not start .* PID 9$/);
+    assert.equal(lastReceiverError(log(failed, '[8] LOG:  started streaming WAL from primary')), undefined);
+  });
+
+  it('is never a connection string, or a statement', () => {
+    const text = log(
+      '[6] FATAL:  invalid connection string syntax: missing "=" after "secret"',
+      "[5] LOG:  statement: SELECT 'FATAL:  could not connect to the primary server: secret'",
+    );
+    assert.equal(lastReceiverError(text), undefined);
   });
 });
 

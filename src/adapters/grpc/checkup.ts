@@ -65,6 +65,7 @@ const server = object({
       xmin_age: integer,
       retained_bytes: integer,
       oversized: flag,
+      holder: optional(object({ pid: integer, user: text, application: text, address: text })),
     }),
   ),
   connections: optional(object({ used: integer, total: integer, reserved: integer })),
@@ -121,6 +122,7 @@ export const checkupMessage: z.ZodType<Checkup> = object({
   spool: queue,
   server: optional(server),
   failure: optionalText,
+  receiver_error: optionalText,
   supplies: many(object({ of: oneOf(supplyKinds, 'unknown'), place: text, used: integer, limit: integer })),
 });
 

@@ -5,6 +5,8 @@ import type { MemberPostgres } from '../../member/api/member-postgres.js';
 import { PostgresDoctor } from '../../adapters/postgres/checkup/doctor.js';
 import type { PostgresTls } from '../../adapters/postgres/client/login.js';
 import { archiveBacklog } from '../../adapters/postgres/archive/archive-backlog.js';
+import { DEFAULT_LOG_FILE } from '../../adapters/postgres/options.js';
+import { whyNoStream } from '../../adapters/postgres/process/startup-log.js';
 import { postgresOptions, replicationOptions } from '../local-postgres.js';
 
 interface Given {
@@ -19,13 +21,16 @@ const SHARED_OPTIONS = ['sync-mode', 'sync-standbys'] as const;
 /** If pgcm runs PostgreSQL, the checkups use its superuser, which may read the configuration files. */
 export function localDoctor({ config, tls, build }: Given, runsPostgres: boolean): Doctor {
   const login = (runsPostgres ? replicationOptions : postgresOptions)(config, tls);
+  const dataDirectory = config['postgres-data-dir'];
+  const logFile = config['postgres-log-file'] || DEFAULT_LOG_FILE;
   return new PostgresDoctor({
     build,
     runsPostgres,
     timeout: login.timeout,
     options: runsPostgres ? SHARED_OPTIONS.map((name) => ({ name, value: String(config[name]) })) : [],
     login: () => Promise.resolve(login),
-    dataDirectory: config['postgres-data-dir'],
+    dataDirectory,
+    receiverError: runsPostgres ? () => whyNoStream({ dataDirectory, logFile }) : undefined,
     folders: runsPostgres ? [config['agent-state-dir']] : [],
     spool: runsPostgres ? (signal) => spoolIn(config['agent-state-dir'], signal) : undefined,
   });

@@ -25,6 +25,8 @@ export interface Checkup {
   /** Why `server` is undefined. */
   readonly failure: string | undefined;
   readonly supplies: readonly Supply[];
+  /** Why a standby does not stream, from PostgreSQL's log. Only if pgcm runs PostgreSQL. */
+  readonly receiverError: string | undefined;
 }
 
 /** Something that can run out, other than disk space. */
@@ -208,6 +210,9 @@ export interface Replay {
   readonly delay: Milliseconds;
 }
 
+/** The connection that uses a slot. */
+export type SlotHolder = Pick<OpenTransaction, 'pid' | 'user' | 'application' | 'address'>;
+
 export interface Slot {
   readonly name: string;
   readonly logical: boolean;
@@ -222,6 +227,7 @@ export interface Slot {
   readonly retained: number;
   /** Whether `retained` exceeds max_wal_size. */
   readonly oversized: boolean;
+  readonly holder: SlotHolder | undefined;
 }
 
 /** The unlogged tables of a primary that are not empty, and what else in its databases no standby has. */

@@ -78,8 +78,9 @@ const SLOTS = `
   SELECT slot_name::text, slot_type = 'logical' AS logical, active,
          to_jsonb(s) ->> 'synced' = 'true' AND wal_status <> 'lost' AS synced, ${IS_COPIED} AS copied,
          GREATEST(0, age(xmin), age(catalog_xmin)) AS xmin_age, retained::float8,
-         retained > pg_size_bytes(current_setting('max_wal_size')) AS oversized
-  FROM pg_replication_slots s, GREATEST(0, pg_wal_lsn_diff(
+         retained > pg_size_bytes(current_setting('max_wal_size')) AS oversized,
+         active_pid, pg_get_userbyid(usesysid)::text AS holder, application_name, host(client_addr) AS address
+  FROM pg_replication_slots s LEFT JOIN pg_stat_get_activity(NULL) ON pid = active_pid, GREATEST(0, pg_wal_lsn_diff(
          CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END, restart_lsn)) AS retained
   WHERE NOT temporary ORDER BY 1 LIMIT 1000`;
 
@@ -93,5 +94,14 @@ export async function slots(connection: Connection): Promise<readonly Slot[]> {
     xminAge: Number(row['xmin_age']),
     retained: Number(row['retained']),
     oversized: row['oversized'] === true,
+    holder:
+      row['active_pid'] === null
+        ? undefined
+        : {
+            pid: Number(row['active_pid']),
+            user: textOf(row['holder']),
+            application: textOf(row['application_name']),
+            address: textOf(row['address']),
+          },
   }));
 }

@@ -25,6 +25,7 @@ export interface DoctorOptions extends Pick<Checkup, 'build' | 'runsPostgres' | 
   readonly dataDirectory: string | undefined;
   /** The other folders that this member writes to. */
   readonly folders?: readonly string[];
+  readonly receiverError?: (() => Promise<string | undefined>) | undefined;
   readonly spool?: ((signal: AbortSignal) => Promise<ArchiveQueue>) | undefined;
 }
 
@@ -48,6 +49,7 @@ export class PostgresDoctor implements Doctor {
       dataDirectory,
       folders = [],
       spool,
+      receiverError,
     } = this.#options;
     const ask = <T>(what: string, work: (on: AbortSignal) => Promise<T>): Promise<T> =>
       runWithDeadline(what, timeout, signal, (on) => this.#questions.ask(what, on, work));
@@ -59,10 +61,20 @@ export class PostgresDoctor implements Doctor {
       const data = dataDirectory || (await asking).dataDirectory;
       return ask('the disks', () => Promise.all([disksOf(data), hostSupplies(data, folders)]));
     };
-    const [answer, measured, queue] = await Promise.allSettled([
+    // A standby that still needs WAL to become consistent accepts no login.
+    const readLog = async (): Promise<string | undefined> =>
+      receiverError &&
+      (await asking.then(
+        ({ lacksStream }) => lacksStream,
+        () => true,
+      ))
+        ? ask("PostgreSQL's log", receiverError)
+        : undefined;
+    const [answer, measured, queue, logged] = await Promise.allSettled([
       asking,
       measure(),
       spool && ask('the WAL files that wait for the archive', spool),
+      readLog(),
     ]);
     const [disks, supplies] = measured.status === 'fulfilled' ? measured.value : [[], []];
     return {
@@ -71,6 +83,7 @@ export class PostgresDoctor implements Doctor {
       options,
       disks,
       supplies: [...supplies, ...(answer.status === 'fulfilled' ? answer.value.supplies : [])],
+      receiverError: logged.status === 'fulfilled' ? logged.value : undefined,
       spool: queue.status === 'fulfilled' ? queue.value : undefined,
       server: answer.status === 'fulfilled' ? answer.value.server : undefined,
       failure: answer.status === 'rejected' ? describeError(answer.reason).slice(0, 1_000) : undefined,

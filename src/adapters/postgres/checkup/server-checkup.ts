@@ -24,6 +24,7 @@ import { lockBlockers } from './lock-blockers.js';
 
 const STATE = `
   SELECT current_setting('server_version_num')::int AS version, pg_is_in_recovery() AS is_standby,
+         pg_is_in_recovery() AND (pg_stat_get_wal_receiver()).status IS DISTINCT FROM 'streaming' AS lacks_stream,
          current_setting('data_directory') AS data, current_setting('hba_file') AS hba,
          current_setting('ident_file') AS ident,
          current_setting('archive_mode') = 'always'
@@ -39,6 +40,8 @@ export interface ServerAnswer {
   readonly server: ServerCheckup;
   readonly dataDirectory: string;
   readonly supplies: readonly Supply[];
+  /** Whether this is a standby that receives no WAL. */
+  readonly lacksStream: boolean;
 }
 
 /**
@@ -103,7 +106,7 @@ export function checkServer(
     const isOwnPrimary = isChild && state['is_standby'] !== true;
     const members = isOwnPrimary && multixactMembers(connection, Number(state['version']));
     const supplies = (members && (await ifAllowed('pg_read_binary_file', members))) || [];
-    return { server, dataDirectory, supplies };
+    return { server, dataDirectory, supplies, lacksStream: state['lacks_stream'] === true };
   });
 }
 

@@ -93,6 +93,20 @@ export function lastDeath(text: string): string | undefined {
   );
 }
 
+/** The errors of a WAL receiver that quote no connection string, which can have a password. */
+const OF_RECEIVER =
+  /^(could not (connect to the primary|start WAL streaming|receive (data from WAL|database system identifier|timeline history))|streaming replication receiver|terminating walreceiver due to timeout|database system identifier differs|highest timeline \d+ of the primary)/;
+
+const BEGINS_ANEW = /^(starting PostgreSQL|(re)?started (streaming WAL|WAL streaming)|selected new timeline)/;
+
+/** The last error of the WAL receiver. Undefined if it has streamed without one since, or PostgreSQL was started again. */
+export function lastReceiverError(text: string): string | undefined {
+  const all = entriesOf(text);
+  return all
+    .slice(all.findLastIndex(isLog(BEGINS_ANEW)) + 1)
+    .findLast(({ severity, message }) => severity === 'FATAL' && OF_RECEIVER.test(message))?.message;
+}
+
 export interface WorkerError {
   /** These two may quote a row, so they must not be shown. */
   readonly message: string;

@@ -2,8 +2,10 @@ import { open, readFile, stat } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
 import { quote } from '../../../domain/address.js';
 import { PgcmError } from '../../../domain/errors.js';
-import { lastDeath, lastError } from './log-reasons.js';
+import { lastDeath, lastError, lastReceiverError } from './log-reasons.js';
 import type { ServerOptions } from '../options.js';
+
+type LogPlace = Pick<ServerOptions, 'dataDirectory' | 'logFile'>;
 
 /** How many bytes to read from the end of a log file. This is enough for the last messages of PostgreSQL. */
 const TAIL_BYTES = 64 * 1024;
@@ -64,7 +66,7 @@ export class StartupLog {
  * The log files of PostgreSQL. With logging_collector, there is a second file. Its name is in the file current_logfiles
  * in the data directory.
  */
-async function logFiles({ dataDirectory, logFile }: ServerOptions): Promise<readonly string[]> {
+async function logFiles({ dataDirectory, logFile }: LogPlace): Promise<readonly string[]> {
   const current = await readFile(join(dataDirectory, 'current_logfiles'), 'utf8').catch(() => '');
   const file = /^stderr (.+)$/m.exec(current)?.[1];
   return file === undefined ? [logFile] : [logFile, isAbsolute(file) ? file : join(dataDirectory, file)];
@@ -106,6 +108,10 @@ export async function whyDied(options: ServerOptions): Promise<string | undefine
     reason &&
     `PostgreSQL of ${options.member} has died: ${quote(reason, 400)}. For details, read ${options.logFile}`
   );
+}
+
+export async function whyNoStream(place: LogPlace): Promise<string | undefined> {
+  return lastReceiverError(await tail((await logFiles(place)).at(-1) ?? place.logFile, 0))?.slice(0, 400);
 }
 
 async function tail(path: string, since: number): Promise<string> {

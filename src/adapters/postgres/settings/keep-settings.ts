@@ -95,7 +95,7 @@ export async function keepSettings(
     warn(`pgcm has given its roles the privileges that they lacked: ${grants.join('; ')}`);
   // While commits wait, an ALTER SYSTEM would delay the replication manager's own change.
   if (!needsReload && !isBarrier(valueOf(NAMES)))
-    await liftCap(options, connection, written, inUse.get(RECEIVER_TIMEOUT));
+    await dropStandbySettings(options, connection, written, inUse.get(RECEIVER_TIMEOUT));
 }
 
 /** For a standby that has just started: lowers the timeouts that are too high, and yields to a lower one in a file. */
@@ -114,14 +114,18 @@ export async function capWalTimeouts(connection: Session): Promise<void> {
   if (Object.keys(changes).length > 0) await setWhileRunning(connection, changes);
 }
 
-/** Gives a primary the wal_receiver_timeout that it would have without pgcm. */
-async function liftCap(
+/**
+ * Gives a primary the wal_receiver_timeout that it would have without pgcm. It also forgets its former upstream, or else
+ * a standby that somebody copies from it would use this member's name and slot.
+ */
+async function dropStandbySettings(
   options: ServerOptions,
   connection: Session,
   written: Settings,
   inUse: Row | undefined,
 ): Promise<void> {
-  const changes = withoutCap(written);
+  const upstream = Object.entries(followSettings(options, undefined)).filter(([name]) => written[name]);
+  const changes = { ...withoutCap(written), ...Object.fromEntries(upstream) };
   const isCapped = Number(inUse?.['setting']) === MAX_WAL_TIMEOUT;
   const isEdited = isCapped && (await edit(mainFileOf(options), withoutInitialCap));
   // pgcm may have been interrupted between ALTER SYSTEM and the reload.

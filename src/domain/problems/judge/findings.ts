@@ -1,9 +1,11 @@
+import type { SlotHolder } from '../../checks/checkup.js';
 import type { Finding } from '../../checks/finding.js';
 import { describeBackend, type OpenTransaction } from '../../checks/open-transaction.js';
 import { adviceAfterReturn, describeLostCommits, type LostCommits } from '../../replication/recovery.js';
 import { formatWholeSeconds } from '../../spans.js';
 import { findings, problems } from '../catalogue.js';
 import type { ForeignText, Problem } from '../problem.js';
+import type { Words } from '../word.js';
 
 /** What `pgcm status` finds about the members, and about the gaps in its own knowledge. */
 
@@ -16,6 +18,16 @@ const seeLogs = (isNative: boolean): string =>
   isNative
     ? "for the reason, run on this member: journalctl --unit pgcm-supervise, and see PostgreSQL's log"
     : 'see the status of the cluster manager, and the log of PostgreSQL on this member';
+
+type Stream = Native & { receiver?: ForeignText | undefined };
+
+const withReceiver = (text: string, { receiver, isNative }: Stream): Words =>
+  receiver === undefined
+    ? [text, seeLogs(isNative)]
+    : [
+        `${text}. Its WAL receiver says: ${receiver.text}`,
+        `remove the cause that this error names. Otherwise, ${seeLogs(isNative)}`,
+      ];
 
 const START = 'start that host, or run there: systemctl status pgcm-supervise';
 
@@ -52,10 +64,14 @@ export const statusFinding = findings({
       START + (isSpare ? `. If it is lost for good, run on a database host: pgcm remove ${member}` : ''),
     ],
     'member-offline-in-manager': () => ['the cluster manager reports this member as offline', seeLogs(false)],
-    'member-postgres-unusable': ({ state, isNative }: Native & { state: string }) =>
-      [`PostgreSQL on this member ${UNUSABLE_STATES.get(state) ?? 'is stopped'}`, seeLogs(isNative)],
-    'member-without-wal': ({ timeline, isNative }: Native & { timeline: number | undefined }) =>
-      [`this standby receives no WAL${timeline === undefined ? '' : ` (timeline ${timeline})`}`, seeLogs(isNative)],
+    'member-postgres-unusable': (v: Stream & { state: string }) =>
+      withReceiver(`PostgreSQL on this member ${UNUSABLE_STATES.get(v.state) ?? 'is stopped'}`, v),
+    'member-without-wal': (v: Stream & { timeline: number | undefined }) =>
+      withReceiver(`this standby receives no WAL${v.timeline === undefined ? '' : ` (timeline ${v.timeline})`}`, v),
+    'member-slot-taken': (v: Stream & SlotHolder & { slot: string }) => [
+      withReceiver(`this standby receives no WAL, because pid ${v.pid} (user ${v.user}, application ${v.application}, from ${v.address || "the primary's host"}) holds its slot ${v.slot} on the primary`, v)[0],
+      "if that is a copy of a member, run on that copy: psql -c 'ALTER SYSTEM RESET primary_slot_name' -c 'SELECT pg_reload_conf()'. Give any other program a slot of its own",
+    ],
     'member-being-repaired': ({ step, advances }: { step: Pick<Problem, 'text'>; advances: boolean }) => [
       `pgcm is bringing this member back: ${step.text}`,
       advances

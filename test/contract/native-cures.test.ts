@@ -1,0 +1,111 @@
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, describe, it, type TestContext } from 'node:test';
+import { eventually } from '../support/eventually.js';
+import { BINARIES } from './binaries.js';
+import type { NativeCluster } from './native-cluster.js';
+import type { NativeMember } from './native-member.js';
+import { operatedCluster, type OperatedCluster } from './native-operated.js';
+import { becomeServerUser, serverFolder } from './server-process.js';
+
+becomeServerUser();
+
+const patience = { limit: 60_000, every: 500 };
+
+interface Shown {
+  readonly code: string;
+  readonly hosts: readonly string[];
+  readonly text: string;
+  readonly way_out: string;
+}
+
+/** Runs a command of the advice against the server with this socket. The test already runs as the user of PostgreSQL. */
+const shell = (command: string, socket: string): string =>
+  execFileSync('sh', ['-ec', command.replace('runuser -u postgres -- ', '')], {
+    env: { PATH: `${BINARIES}:/bin`, PGHOST: socket, PGUSER: 'postgres' },
+    ...{ cwd: '/', encoding: 'utf8' },
+  });
+
+describe('ordinary faults, and the commands that status gives for them', () => {
+  let cluster: NativeCluster;
+  let site: OperatedCluster;
+  before(async () => {
+    site = await operatedCluster();
+    ({ cluster } = site);
+  });
+  after(() => site.remove());
+
+  async function roles(): Promise<readonly [NativeMember, NativeMember, NativeMember]> {
+    await cluster.isComplete();
+    const primary = await cluster.primary();
+    const [one = assert.fail(), other = assert.fail()] = cluster.others(primary);
+    return [primary, one, other];
+  }
+
+  async function findings(): Promise<readonly Shown[]> {
+    const { stdout } = await cluster.member('pg01').pgcm('status', '--json');
+    return (JSON.parse(stdout) as { findings: readonly Shown[] }).findings;
+  }
+
+  async function until(isReached: (all: readonly Shown[]) => boolean): Promise<readonly Shown[]> {
+    let all: readonly Shown[] = [];
+    await eventually(async () => isReached((all = await findings())), patience).catch(() =>
+      assert.fail(all.map(({ code, text, way_out: next }) => `${code}: ${text} (${next})`).join('\n')),
+    );
+    return all;
+  }
+
+  async function shown(code: string, words = /^/): Promise<Shown> {
+    const isIt = (one: Shown): boolean => one.code === code && words.test(one.text);
+    return (await until((all) => all.some(isIt))).find(isIt) ?? assert.fail();
+  }
+
+  const gone = (...codes: readonly string[]): Promise<unknown> =>
+    until((all) => !all.some(({ code }) => codes.includes(code)));
+
+  /** Starts a standby outside the cluster, as `pg_basebackup -R` makes it. @returns the folder of its socket */
+  function startCopy(t: TestContext, source: NativeMember, primary: NativeMember): string {
+    const folder = serverFolder('copy', '/dev/shm');
+    const data = join(folder.path, 'data');
+    shell(`pg_basebackup -R -N -c fast -D ${data}`, source.folder);
+    const upstream = `primary_conninfo = 'host=${primary.folder} user=postgres'`;
+    shell(`echo "${upstream}" >>${data}/postgresql.auto.conf`, '');
+    shell(`pg_ctl start -s -D ${data} -l ${data}/log -o "-k ${folder.path} -h ''"`, '');
+    t.after(() => {
+      shell(`pg_ctl stop -s -m immediate -D ${data}`, '');
+      folder.remove();
+    });
+    return folder.path;
+  }
+
+  const copyStreams = (socket: string): Promise<unknown> =>
+    eventually(
+      () => shell('psql -Atc "SELECT status FROM pg_stat_wal_receiver"', socket) === 'streaming\n',
+      patience,
+    );
+
+  it('a copy of a promoted primary streams, and has no slot of a member', async (t) => {
+    const [, standby] = await roles();
+    assert.equal((await standby.pgcm('failover', '--to', standby.name)).status, 0);
+    const auto = (): string => readFileSync(join(standby.data, 'postgresql.auto.conf'), 'utf8');
+    await eventually(() => !/^primary_\w+ = '[^']/m.test(auto()), patience);
+    const copy = startCopy(t, standby, standby);
+    await copyStreams(copy);
+    assert.equal(shell('psql -Atc "SHOW primary_slot_name"', copy), '\n');
+  });
+
+  it("a copy of a standby that has taken the standby's slot is named, and gives it back", async (t) => {
+    const [primary, standby] = await roles();
+    const copy = startCopy(t, standby, primary);
+    await standby.crash();
+    await copyStreams(copy);
+    standby.start();
+    const { hosts, way_out: next } = await shown('member-slot-taken', /is active for PID/);
+    assert.deepEqual(hosts, [standby.name]);
+    shell(/psql .*'(?=\. )/.exec(next)?.[0] ?? assert.fail(next), copy);
+    await gone('member-slot-taken', 'member-without-wal');
+    assert.ok(await standby.streams());
+  });
+});

@@ -94,7 +94,7 @@ export function routeStore(
 type FollowConfig = Pick<Config, 'etcd-timeout'> &
   Partial<Pick<Config, 'etcd-stream-poll-interval' | 'etcd-get-timeout'>>;
 
-function followOptions(config: FollowConfig): ReadOptions {
+export function followOptions(config: FollowConfig): ReadOptions {
   return {
     pollInterval: config['etcd-stream-poll-interval'] ?? POLL_INTERVAL,
     getTimeout: config['etcd-get-timeout'] ?? config['etcd-timeout'],

@@ -6,6 +6,8 @@ import type { OutputState } from './outputs/output-updater.js';
 import type { RouteApplier } from './routing/route-applier.js';
 import type { RouteState } from './routing/route-applier.js';
 import type { ProxyRehearsal } from '../domain/checks/rehearsal.js';
+import type { LoadWatch } from './pools/load-watch.js';
+import { poolMetrics } from './pools/pool-metrics.js';
 import type { QueueWatch } from './pools/queue-watch.js';
 
 export interface ProxyMetricsSources {
@@ -16,6 +18,7 @@ export interface ProxyMetricsSources {
   readonly hold: Pick<HoldWatch, 'state' | 'counts'>;
   readonly outputs: readonly Latest<OutputState>[];
   readonly waiting?: readonly Pick<QueueWatch, 'endpoint' | 'queues'>[];
+  readonly loads?: readonly LoadWatch[];
   readonly rehearsal?: Latest<ProxyRehearsal> | undefined;
 }
 
@@ -27,6 +30,7 @@ export function proxyMetrics({
   outputs,
   rehearsal,
   waiting = [],
+  loads = [],
 }: ProxyMetricsSources): readonly Metric[] {
   return [
     gauge(
@@ -95,6 +99,7 @@ export function proxyMetrics({
           Math.max(0, ...queues.map((one) => one.longestWait)) / 1_000,
         ]),
     ),
+    ...poolMetrics(loads),
     gauge(
       'pgcm_hold_active',
       'Whether PgBouncer makes clients wait because the primary accepts no clients.',

@@ -196,3 +196,24 @@ describe('the limit in the setup', () => {
     assert.doesNotMatch(withConnectionSlots('max_connections = 100\n', 15), /reserved_connections/);
   });
 });
+
+describe('pools with a size of their own', () => {
+  const own = (user: string, use: Partial<PoolUse> = {}): PoolUse =>
+    pool({ user, ownSize: 40, active: 40, waiting: 60, ...use });
+  const shrinking = { server_lifetime: 1, server_idle_timeout: 0.5, min_pool_size: 0 };
+  const wider = { ...usual, max_db_connections: 60, max_user_connections: 60 };
+
+  it('keep it while the host has room', () => {
+    assert.deepEqual(tuningFor(wider, [own('shop'), pool({ user: 'blog', active: 20 })]), {});
+  });
+
+  it("share the host's limit when they exceed it together", () => {
+    const twelve = Array.from({ length: 12 }, (_, at) => own(`service${at}`));
+    assert.deepEqual(tuningFor(wider, twelve), { max_user_connections: 5, ...shrinking });
+  });
+
+  it('leave the other pools a quarter of it', () => {
+    const tuning = tuningFor(wider, [own('a'), own('b'), pool({ user: 'c', active: 1, waiting: 50 })]);
+    assert.deepEqual(tuning, { default_pool_size: 16, max_user_connections: 22, ...shrinking });
+  });
+});

@@ -5,19 +5,26 @@ import { withTimeout } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
+import type { SettingsConsole } from './override-table.js';
 
 const INTERVAL_WHILE_UNKNOWN: Milliseconds = 500;
 const TIMEOUT: Milliseconds = 1_000;
+
+const SINCE_1_24 = 'max_user_client_connections';
+
+type Asked = Bouncer & Pick<SettingsConsole, 'settings'>;
 
 /** What the installed PgBouncer can do. The configuration files follow it, also after an upgrade of PgBouncer. */
 export class BouncerAbilities implements Service {
   readonly name = 'abilities of PgBouncer';
   /** The last answer. Undefined until PgBouncer has answered. */
   preparedStatements: PreparedStatements | undefined;
-  readonly #bouncers: readonly Bouncer[];
+  /** Whether a role can have a pool_size. Undefined until PgBouncer has answered. */
+  sizesRoles: boolean | undefined;
+  readonly #bouncers: readonly Asked[];
 
   /** @param bouncers the pooled PgBouncers. The first one that answers counts. */
-  constructor(bouncers: readonly Bouncer[]) {
+  constructor(bouncers: readonly Asked[]) {
     this.#bouncers = bouncers;
   }
 
@@ -26,6 +33,12 @@ export class BouncerAbilities implements Service {
     const within = withTimeout(signal, TIMEOUT);
     const answers = this.#bouncers.map((bouncer) => preparedStatementsOf(bouncer, within));
     this.preparedStatements = await Promise.any(answers).catch(() => this.preparedStatements);
+    if (this.sizesRoles === true || this.preparedStatements === undefined) return;
+    const settings = this.#bouncers.map((bouncer) => bouncer.settings(within));
+    this.sizesRoles = await Promise.any(settings).then(
+      (all) => all.has(SINCE_1_24),
+      () => this.sizesRoles,
+    );
   }
 
   async run(signal: AbortSignal): Promise<void> {

@@ -194,6 +194,7 @@ export class PgBouncer implements Bouncer {
     return {
       database: this.#text(row, 'database') ?? '',
       user: this.#text(row, 'user') ?? '',
+      clients: this.#number(row, 'cl_active') + this.#number(row, 'cl_waiting'),
       clientsWaiting: this.#number(row, 'cl_waiting'),
       servers: ['sv_active', 'sv_idle', 'sv_used', 'sv_tested'].reduce(
         (sum, column) => sum + this.#number(row, column),

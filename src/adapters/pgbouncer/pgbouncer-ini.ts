@@ -17,6 +17,9 @@ import { dialectOf, type Speaker } from './ini-check.js';
 import { LoadCheck } from './load-check.js';
 import { directWriter, type IniWriter } from './loading/ini-writer.js';
 import { withSiteCopy, type SiteCopy, type SiteCopyVersion } from './loading/site-copy.js';
+import { NO_POOLS, poolsIn, withPools, withValues, type KnownPools } from './pools/pool-lines.js';
+import type { Values } from '../../domain/operations/spec.js';
+import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 import { untilChanged } from '../../util/tasks/remembered.js';
 
 export interface PgBouncerIniOptions {
@@ -26,7 +29,8 @@ export interface PgBouncerIniOptions {
   readonly templateFile: string;
   /** The time limit for reading the template, and for writing pgbouncer.ini. */
   readonly timeout: Limit;
-  readonly abilities?: Pick<BouncerAbilities, 'preparedStatements'>;
+  readonly abilities?: Pick<BouncerAbilities, 'preparedStatements'> &
+    Partial<Pick<BouncerAbilities, 'sizesRoles'>>;
   /** The PgBouncers that read the file. If this is set, a template is invalid unless they can load its result. */
   readonly readers?: readonly Speaker[];
   /** See `withPrimaryOnly`. */
@@ -46,9 +50,14 @@ export class PgBouncerIni implements BouncerConfig {
   #leads: PrimaryDatabases | undefined;
   /** Serializes the calls to `write`. */
   #queue: Promise<unknown> = Promise.resolve();
+  #pools: KnownPools = NO_POOLS;
+  readonly #sample = untilChanged((template: Template, values: Values): string =>
+    withPools(template.render(sampleView()), withValues(NO_POOLS, values)),
+  );
   readonly #render = untilChanged(
-    (template: Template, view: RouteView, site: SiteCopyVersion | undefined): string => {
-      const ini = withDetour(withVerifiableHosts(withSiteCopy(template.render(view), site)), view, this.name);
+    (template: Template, view: RouteView, site: SiteCopyVersion | undefined, pools: KnownPools): string => {
+      const own = withDetour(withVerifiableHosts(withSiteCopy(template.render(view), site)), view, this.name);
+      const ini = withPools(own, pools);
       const guarded = this.#options.refusesStandbys === true ? withPrimaryOnly(ini, view.host) : ini;
       return outlastingSilence(guarded, view.silenceTimeout);
     },
@@ -70,7 +79,29 @@ export class PgBouncerIni implements BouncerConfig {
       await check?.vet(template, text, on);
     };
     const template = { path, timeout, option: 'pgbouncer-config-template-file', vet };
-    return new PgBouncerIni(options, await TemplateFile.open(template, signal), check);
+    const ini = new PgBouncerIni(options, await TemplateFile.open(template, signal), check);
+    // The file is missing on a new host. A write reports any other trouble with it.
+    const earlier = await readUserBytes(configFile, { limit: LARGE_FILE, timeout, signal }).then(
+      String,
+      () => '',
+    );
+    ini.#pools = poolsIn(earlier);
+    return ini;
+  }
+
+  /** What the last `write` has written. */
+  get text(): string | undefined {
+    return this.#text;
+  }
+
+  /** The next `write` uses these values of the spec. */
+  usePools(values: Values): void {
+    this.#pools = withValues(this.#pools, values);
+  }
+
+  /** The text for a made-up cluster, which is the same on hosts with the same template. */
+  sample(): string {
+    return this.#sample(this.#file.template, this.#pools.values);
   }
 
   get follows(): PauseScope {
@@ -83,6 +114,7 @@ export class PgBouncerIni implements BouncerConfig {
       this.#file.template,
       { ...view, preparedStatements },
       this.#options.siteCopy?.version,
+      { ...this.#pools, sizesRoles: this.#options.abilities?.sizesRoles ?? false },
     );
   }
 

@@ -13,6 +13,8 @@ import type { EndpointParts } from '../../proxy/endpoints/endpoints.js';
 import { places } from '../../setup/places.js';
 import type { StagedFiles } from './staging.js';
 
+type RealEndpoint = Endpoint & { readonly bouncer: PgBouncer; readonly config: EndpointIni };
+
 /** The endpoints that are configured on this host. */
 export function endpointsOf(
   config: ConfigOf<'proxy'>,
@@ -20,14 +22,14 @@ export function endpointsOf(
   abilities: BouncerAbilities,
   log: Log,
   staged?: StagedFiles,
-): EndpointParts & { readonly session: { readonly bouncer: PgBouncer } | undefined } {
+): EndpointParts & Readonly<Record<'session' | 'readOnly', RealEndpoint | undefined>> {
   const timeout = config['pgbouncer-timeout'];
   const endpoint = (
     name: EndpointName,
     port: number,
     derive: EndpointIniOptions['derive'],
     Console = PgBouncer,
-  ): (Endpoint & { readonly bouncer: PgBouncer }) | undefined => {
+  ): RealEndpoint | undefined => {
     if (port === 0) return undefined;
     const bouncer = new Console({
       socketDir: config['pgbouncer-socket-dir'][0] ?? '',

@@ -58,7 +58,7 @@ export const isPoolName = (name: string): boolean => HOST_POOL_NAMES.includes(na
 const LONGEST_NAME = 63;
 
 function mistakeInSubject(kind: string, subject: string): string | undefined {
-  const bytes = encodeURIComponent(subject.toWellFormed()).replace(/%../g, '.').length;
+  const bytes = new TextEncoder().encode(subject).length;
   if (bytes === 0 || bytes > LONGEST_NAME || /[\p{Cc}\p{Cs}\u2028\u2029]/u.test(subject))
     return `the name of a ${kind} must have 1 to ${LONGEST_NAME} bytes, and no control character`;
   if (subject === '*') return `it must name one ${kind}. For all, set pool-size`;
@@ -140,4 +140,12 @@ export function withPoolSize(spec: Spec, database: string, size: number | undefi
 export function poolSizeOf(spec: Spec | undefined, database: string): number {
   const rules = poolRulesOf(spec?.pools);
   return rules.database.get(database)?.size ?? rules.size ?? USUAL_POOLS.size;
+}
+
+/** A short checksum (FNV-1a), by which a proxy says which values it has applied. */
+export function poolsMark(values: Values = {}): string {
+  const text = JSON.stringify(Object.entries(values).sort(([a], [b]) => (a < b ? -1 : 1)));
+  const step = (hash: bigint, byte: number): bigint =>
+    BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n);
+  return new TextEncoder().encode(text).reduce(step, 0xcbf29ce484222325n).toString(16);
 }

@@ -30,6 +30,8 @@ export interface BouncerDatabase {
 export interface BouncerPool {
   readonly database: string;
   readonly user: string;
+  /** Includes those that wait. */
+  readonly clients?: number;
   readonly clientsWaiting: number;
   /** The number of connections to PostgreSQL that have completed their login. */
   readonly servers: number;

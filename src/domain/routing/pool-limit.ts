@@ -10,17 +10,17 @@ export const tunedSettings = [
   'server_idle_timeout',
   'server_lifetime',
   'server_connect_timeout',
+  'max_user_connections',
 ] as const;
 
 type TunedSetting = (typeof tunedSettings)[number];
 
-export type PoolSettings = Readonly<
-  Record<TunedSetting | 'max_db_connections' | 'max_user_connections', number>
->;
+export type PoolSettings = Readonly<Record<TunedSetting | 'max_db_connections', number>>;
 
 /** The clients of one role in one database. */
 export interface PoolUse {
-  /** The pool_size of its database, unless that is default_pool_size. */
+  readonly user?: string;
+  /** The pool_size of its role or its database, unless that is default_pool_size. */
   readonly ownSize: number | undefined;
   /** The connections to PostgreSQL that a client uses now. */
   readonly active: number;
@@ -53,23 +53,46 @@ export function mostConnections(usual: PoolSettings, pools: readonly PoolUse[]):
 /** In seconds. */
 const SHORT = { idle: 0.5, lifetime: 1 };
 
+const demandOf = ({ ownSize = Infinity, active, waiting }: PoolUse): number =>
+  Math.min(active + waiting, ownSize || Infinity);
+
+/** Pools with a size of their own come first, but leave the others a quarter of the limit. Infinity while they fit. */
+function capOfOwnSizes(limit: number, pools: readonly PoolUse[]): number {
+  const demands = (isOwn: boolean): readonly number[] =>
+    pools.filter(({ ownSize }) => (ownSize !== undefined) === isOwn).map(demandOf);
+  const own = demands(true);
+  const room = limit - Math.min(sum(demands(false)), Math.floor(limit / 4));
+  if (limit === Infinity || sum(own) <= room) return Infinity;
+  let cap = 1;
+  while (sum(own.map((demand) => Math.min(demand, cap + 1))) <= room) cap += 1;
+  return cap;
+}
+
 /** The settings that bring the pools back to their limit, and give each busy pool a share of it. */
 export function tuningFor(usual: PoolSettings, pools: readonly PoolUse[]): Partial<PoolSettings> {
   const limit = totalLimit(usual);
   const sized = pools.filter(({ ownSize }) => ownSize === undefined);
   const busiest = sized.reduce((most, { active }) => Math.max(most, active), 0);
-  const wanted = (size: number): number =>
-    sum(pools.map(({ ownSize, active, waiting }) => Math.min(active + waiting, ownSize ?? size)));
+  const cap = capOfOwnSizes(limit, pools);
+  const shareOf = (pool: PoolUse, size: number): number =>
+    Math.min(demandOf(pool), pool.ownSize === undefined ? size : cap);
+  const wanted = (size: number): number => sum(pools.map((pool) => shareOf(pool, size)));
   // PgBouncer cannot cancel a statement in a pool that has twice its size.
   const smallest = Math.floor(busiest / 2) + 1;
   let size = usual.default_pool_size;
   while (size > smallest && wanted(size) > limit) size = Math.max(smallest, Math.min(size - 1, limit));
   const isShrunk = size < usual.default_pool_size;
   const isOver = sum(pools.map(({ active, idle }) => active + idle)) > limit;
+  // A SET cannot change the size of a single pool. But it can limit all roles, each of which has usually one busy pool.
+  const roles = [...Map.groupBy(pools, (pool) => pool.user ?? pool).values()];
+  const mostOf = (of: (pool: PoolUse) => number): number => Math.max(...roles.map((own) => sum(own.map(of))));
+  const perRole = cap === Infinity ? Infinity : mostOf((pool) => shareOf(pool, size));
+  const isAboveShare = (isShrunk && busiest > size) || mostOf(({ active }) => active) > perRole;
   return {
     ...(isShrunk && { default_pool_size: size }),
+    ...(perRole < Infinity && { max_user_connections: perRole }),
     // A busy pool passes each connection on to its next client. Only the end of the lifetime takes one away.
-    ...(isShrunk && busiest > size && { server_lifetime: Math.min(SHORT.lifetime, usual.server_lifetime) }),
+    ...(isAboveShare && { server_lifetime: Math.min(SHORT.lifetime, usual.server_lifetime) }),
     ...(isOver && { server_idle_timeout: SHORT.idle, min_pool_size: 0 }),
   };
 }

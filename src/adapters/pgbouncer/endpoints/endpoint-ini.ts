@@ -13,7 +13,9 @@ import { settingProblem } from '../dialect.js';
 import { leadsTo } from '../ini.js';
 import { directWriter, type IniWriter } from '../loading/ini-writer.js';
 import type { PgBouncerIni } from '../pgbouncer-ini.js';
-import { linesOf, ownPlaces, withSettings, type BouncerSettings } from './derive.js';
+import { poolRulesOf } from '../../../domain/operations/spec-pools.js';
+import { poolsIn, tlsSettings } from '../pools/pool-lines.js';
+import { linesOf, ownPlaces, settingsOf, withSettings, type BouncerSettings } from './derive.js';
 import { untilChanged } from '../../../util/tasks/remembered.js';
 import { proxyRounds } from '../../../util/tasks/rounds.js';
 import { nextBeat } from '../../../util/time/beat.js';
@@ -70,6 +72,11 @@ export class EndpointIni implements EndpointConfig {
     this.#writer = options.writerOf?.(this.name) ?? directWriter(this.name, options.timeout);
   }
 
+  /** What the last `write` has written. */
+  get text(): string | undefined {
+    return this.#text;
+  }
+
   async isCurrent(view: RouteView, signal: AbortSignal): Promise<boolean> {
     if (this.#lookAt === undefined || monotonic() >= this.#lookAt)
       await this.#writer.refresh(() => this.#look(signal));
@@ -98,7 +105,18 @@ export class EndpointIni implements EndpointConfig {
   readonly #deriveFrom = untilChanged((from: Parameters<EndpointIniOptions['derive']>[0]) => {
     const { endpoint, port, derive } = this.#options;
     const { ini, defaults, fixed, address } = derive(from);
-    const settings = { ...defaults, ...from.local, ...fixed, ...ownPlaces(ini, endpoint, port) };
+    const rules = poolRulesOf(poolsIn(ini).values);
+    const ofCluster = {
+      ...(rules.tls === 'require' && tlsSettings(rules, { ...settingsOf(ini), ...from.local })),
+      ...(endpoint === 'session' && rules.sessions !== undefined && { max_client_conn: rules.sessions }),
+    };
+    const settings = {
+      ...defaults,
+      ...from.local,
+      ...ofCluster,
+      ...fixed,
+      ...ownPlaces(ini, endpoint, port),
+    };
     const header = `; Written by pgcm proxy. Put settings for this endpoint alone into ${this.#localFile}.\n`;
     return { ini: header + withSettings(ini, settings), address };
   });

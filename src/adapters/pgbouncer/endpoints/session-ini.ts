@@ -1,3 +1,4 @@
+import { USUAL_POOLS } from '../../../domain/operations/spec-pools.js';
 import { LOGIN_RETRY_WHILE_PAUSED } from '../../../domain/routing/bouncer.js';
 import { settingsOf, withEntries, type Parameter } from './derive.js';
 import type { Derivation, Derived } from './endpoint-ini.js';
@@ -6,7 +7,7 @@ import type { Derivation, Derived } from './endpoint-ini.js';
  * Each session takes one of PostgreSQL's max_connections (100 by default). This limit keeps some for the pools, and
  * gives a clear refusal. If PostgreSQL refused instead, PgBouncer would let the client wait.
  */
-const MOST_SESSIONS = 50;
+const MOST_SESSIONS = USUAL_POOLS.sessions;
 
 /** A session must never wait for another session to end. */
 const NO_LIMIT = 1_000_000;

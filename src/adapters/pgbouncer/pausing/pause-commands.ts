@@ -51,6 +51,7 @@ const PAUSES_AT_ONCE = 8;
 interface Pausable extends Pick<Bouncer, 'name' | 'overrides' | 'databases'> {
   readonly connections: PgBouncerConnections;
   readonly waker: PoolWaker;
+  readonly poolReader: { readonly hasOwnSizes: boolean };
 }
 
 /** PAUSE and RESUME on one PgBouncer. `Bouncer` describes the methods. */
@@ -116,10 +117,12 @@ export class PauseCommands {
   }
 
   async untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
+    // default_pool_size does not stop a pool with a size of its own.
+    const ofRoles = this.#bouncer.poolReader.hasOwnSizes && { max_user_connections: NO_GROWTH };
     await this.#logins.briefly(async () => {
       await Promise.all([
         this.#bouncer.waker.suspend(never),
-        this.#bouncer.overrides.declare('pool-growth', { default_pool_size: NO_GROWTH }, never),
+        this.#bouncer.overrides.declare('pool-growth', { default_pool_size: NO_GROWTH, ...ofRoles }, never),
       ]);
     }, signal);
     await this.#logins.untilServers((all) => {

@@ -3,15 +3,13 @@ import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import type { ServerOptions } from '../../src/adapters/postgres/options.js';
 import { PgBackRest } from '../../src/adapters/pgbackrest/pgbackrest.js';
 import { ARCHIVE_COMMAND, type BackupPolicy } from '../../src/domain/backup/backup.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { mayExpire } from '../../src/domain/permits/expiry.js';
 import { LocalBackups, type TaskParts } from '../../src/operations/backup/local.js';
 import { Flush } from '../../src/operations/backup/flush.js';
-import { BINARIES } from './binaries.js';
-import { startPostgres, type PostgresServer } from './postgres-server.js';
+import { optionsOf, startPostgres, type PostgresServer } from './postgres-server.js';
 import { becomeServerUser, serverFolder } from './server-process.js';
 
 becomeServerUser();
@@ -47,23 +45,7 @@ describe('the backups of one server without daemons', () => {
     server = await startPostgres({
       settings: { archive_mode: 'on', archive_command: ARCHIVE_COMMAND.replace('STATE', folder.path) },
     });
-    const options = {
-      ...{
-        member: 'pg01',
-        dataDirectory: server.data,
-        stateDirectory: folder.path,
-        binDir: BINARIES,
-        configFile: '',
-      },
-      local: {
-        socketDir: server.folder,
-        port: server.port,
-        user: 'postgres',
-        database: 'postgres',
-        password: '',
-        timeout: 60_000,
-      },
-    } as ServerOptions;
+    const options = optionsOf(server, folder.path);
     const record = { timeline: 1, system: await ask('SELECT system_identifier FROM pg_control_system()') };
     const read = () => Promise.resolve({ kind: 'record', record });
     backups = new LocalBackups(options, { record: { read } } as unknown as TaskParts);

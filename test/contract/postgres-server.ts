@@ -1,6 +1,8 @@
 import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Client } from 'pg';
+import type { ServerOptions } from '../../src/adapters/postgres/options.js';
+import { BINARIES } from './binaries.js';
 import { askOnce, clientOf, untilItAnswers } from './postgres-client.js';
 import { dataTemplate, postgresProgram, runProgram } from './postgres-data.js';
 import { freePort, serverFolder, ServerProcess } from './server-process.js';
@@ -94,4 +96,24 @@ export async function startPostgres({
     },
     stop,
   };
+}
+
+/** The options with which pgcm's code treats this server as the member pg01. */
+export function optionsOf({ data, folder, port }: PostgresServer, stateDirectory: string): ServerOptions {
+  const local = {
+    socketDir: folder,
+    port,
+    user: 'postgres',
+    database: 'postgres',
+    password: '',
+    timeout: 60_000,
+  };
+  return {
+    member: 'pg01',
+    dataDirectory: data,
+    stateDirectory,
+    binDir: BINARIES,
+    configFile: '',
+    local,
+  } as ServerOptions;
 }

@@ -36,7 +36,7 @@ const dependsOnVersion = oneOf(
   'client-rules|login-probes|password-change|read-only|reuseport|session-reset|session-uses|template-defaults',
   'postgres(-.*)?',
   'server-(archive-timelines|copy|create|encodings|promote|rewind|rights|run|settings|slots)',
-  'failover-slots|recovery-wal|replication-manager|restore-safety|setup-existing|synchronous-names',
+  'failover-slots|recovery-wal|replication-manager|restore-(prepared|safety)|setup-existing|synchronous-names',
   'agent-promotion|haproxy|pacemaker-(acl|layouts)|patroni(-pause)?|units',
 );
 

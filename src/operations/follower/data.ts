@@ -160,7 +160,9 @@ export class FollowerData {
     const reuse = hasFiles ? (): Promise<void> => removeFile(join(data, 'postmaster.pid')) : undefined;
     const ground = await memberGround(options, data);
     const room = new Room('the restore', options.member, FOR_HOST);
-    await room.watching(signal, (on) => copyFiles({ tool, ground, room, reuse, onProgress }, backup, on));
+    await room.watching(signal, (on) =>
+      copyFiles({ options, tool, ground, room, reuse, onProgress }, backup, on),
+    );
     const archive = new SourceArchive(tool, route, (await this.control(signal)).segmentSize);
     await this.files.saveReleased(archive.segmentAt(backup.end - 1n), archive.forks);
   }

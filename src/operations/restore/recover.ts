@@ -11,6 +11,7 @@ import { requireSandbox } from '../../adapters/postgres/disk/sandbox.js';
 import { makeFolder } from '../../adapters/postgres/files.js';
 import { ancestorHistory, reserveTimelines } from '../../adapters/postgres/wal/histories.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
+import { removeFuturePrepared } from '../../adapters/postgres/promotion/future-prepared.js';
 import type { Settings } from '../../adapters/postgres/settings/settings.js';
 import {
   historyName,
@@ -174,12 +175,13 @@ async function recoverFrom(
 /** @returns the folders that the data has besides its directory */
 export async function copyFiles(
   {
+    options,
     tool,
     ground,
     room,
     reuse,
     onProgress,
-  }: Pick<RestoreRecovery, 'tool' | 'ground' | 'room' | 'reuse' | 'onProgress'>,
+  }: Pick<RestoreRecovery, 'options' | 'tool' | 'ground' | 'room' | 'reuse' | 'onProgress'>,
   backup: Stored,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
@@ -203,6 +205,9 @@ export async function copyFiles(
   // pgBackRest brings back every folder that was on the disk of the WAL.
   for (const name of await namesIn(join(data, WAL)))
     if (!OF_WAL.test(name)) await removeTree(join(data, WAL, name));
+  await removeFuturePrepared({ ...options, dataDirectory: data }, signal, (segment, path) =>
+    despiteOutages(() => tool.fetch(segment, path, data, signal), signal),
+  );
   if (wal === undefined) return [...folders.values()];
   const place = await ground.placeFor(WAL, wal);
   await moveWalOut(data, place, signal);

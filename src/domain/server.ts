@@ -160,13 +160,18 @@ export interface CopyProgress {
   readonly files?: { readonly done: number; readonly total: number };
 }
 
+export interface EntitledPrimary extends Upstream {
+  /** The other members that may be promoted in its place. */
+  readonly successors: readonly string[];
+}
+
 /** Undoes the last WAL of a crashed primary without pg_rewind. PostgreSQL must be stopped. See tail.ts. */
 export interface TailCutter {
   /** Whether PostgreSQL last ran as a primary, and did not shut down. */
   hasCrashedAsPrimary(signal: AbortSignal): Promise<boolean>;
 
-  /** Changes nothing. @throws if the primary does not answer, or if a file cannot be read */
-  judge(primary: Upstream, signal: AbortSignal): Promise<TailVerdict>;
+  /** Changes no data. @throws if the primary does not answer, or if a file cannot be read */
+  judge(primary: EntitledPrimary, signal: AbortSignal): Promise<TailVerdict>;
 
   /** Saves the unarchived WAL, and removes all slots and the tail. An interruption leaves a shorter tail. */
   cut(permit: CutPermit, signal: AbortSignal): Promise<void>;

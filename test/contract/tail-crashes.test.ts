@@ -142,7 +142,7 @@ async function interrupted(work: () => Promise<void>, syncs: number): Promise<vo
 
 /** What a member's start does. @returns how the tail went */
 async function rejoin(old: Host, next: Host, random: Random): Promise<string> {
-  const { upstream } = next.member;
+  const upstream = { ...next.member.upstream, successors: [] };
   let tail = await old.server.tail.judge(upstream, never);
   let outcome =
     tail.kind === 'stays' ? `pg_rewind (${tail.rule})` : { removable: 'cut', none: 'no tail' }[tail.kind];

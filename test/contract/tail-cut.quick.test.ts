@@ -44,7 +44,7 @@ describe('a tail that is only in pg_wal', () => {
     );
     ({ old } = failover);
     restore = failover.snapshot();
-    const verdict = await judgeTail(old.options, failover.next.upstream, never);
+    const verdict = await judgeTail(old.options, failover.primary, never);
     assert.ok(verdict.kind === 'removable', verdict.kind === 'stays' ? verdict.why : verdict.kind);
     [tail, { redo }] = [verdict, await readControl(old.options, never)];
   });

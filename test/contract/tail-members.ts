@@ -43,6 +43,8 @@ export function edit(
 export class Failover {
   readonly old: Member;
   readonly next: Member;
+  /** The standbys of `next` that may be promoted. */
+  successors: readonly string[] = [];
 
   private constructor(old: Member, next: Member) {
     [this.old, this.next] = [old, next];
@@ -70,6 +72,10 @@ export class Failover {
     return new Failover(old, next);
   }
 
+  get primary() {
+    return { ...this.next.upstream, successors: this.successors };
+  }
+
   /** Saves the crashed data. @returns a function that puts it back */
   snapshot(): () => void {
     const [data, saved] = [this.old.options.dataDirectory, join(this.old.folder, 'saved')];
@@ -82,12 +88,12 @@ export class Failover {
 
   /** `removable`, `none`, or the rule that keeps the tail. */
   async verdict(options = this.old.options): Promise<string> {
-    const tail = await judgeTail(options, this.next.upstream, never);
+    const tail = await judgeTail(options, this.primary, never);
     return tail.kind === 'stays' ? tail.rule : tail.kind;
   }
 
   async cut(): Promise<void> {
-    const tail = await judgeTail(this.old.options, this.next.upstream, never);
+    const tail = await judgeTail(this.old.options, this.primary, never);
     assert.ok(tail.kind === 'removable', tail.kind === 'stays' ? tail.why : tail.kind);
     await cutTail(this.old.options, mayCut(tail.fork), never);
   }

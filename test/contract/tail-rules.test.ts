@@ -153,23 +153,51 @@ describe('the verdict on a tail', () => {
       await failover.rejoin();
     });
 
-  it('a frozen bit that was cleared without any WAL keeps the tail, unless the primary has cleared it too', async () => {
-    const failover = await Failover.after(members, ['VACUUM FREEZE other', 'CHECKPOINT'], [UPDATE]);
+  /** @returns the verdict after the old primary's map has got these bits for the table `other` */
+  async function editingMap(failover: Failover) {
     const { old, next } = failover;
     const map = `${String(await next.ask(`SELECT pg_relation_filepath('other')`))}_vm`;
-    const verdictWith = async (bits: number, isTorn = false) => {
+    return async (bits: number, isTorn = false) => {
       edit(old, map, 0, 8_192, (page) => {
         page[24] = bits;
         page.writeUInt16LE(pageChecksum(viewOf(page), 0) ^ Number(isTorn), 8);
       });
       return failover.verdict();
     };
+  }
+
+  it('a bit that was cleared without any WAL keeps the tail, unless all successors get the same change', async () => {
+    const failover = await Failover.after(members, ['VACUUM FREEZE other', 'CHECKPOINT'], [UPDATE]);
+    const { next } = failover;
+    const verdictWith = await editingMap(failover);
     assert.deepEqual(
       [await verdictWith(3), await verdictWith(3, true), await verdictWith(0), await verdictWith(1)],
-      ['removable', 'frozen-bits', 'frozen-bits', 'frozen-bits'],
+      ['removable', 'map-bits', 'map-bits', 'map-bits'],
     );
+    await next.ask(`SELECT pg_create_physical_replication_slot('pg03', true)`);
     for (const statement of ['SELECT FROM other FOR UPDATE', 'CHECKPOINT']) await next.ask(statement);
     assert.equal(await failover.verdict(), 'removable');
+    failover.successors = ['pg03'];
+    assert.equal(await failover.verdict(), 'map-bits');
+    const follow = () => next.ask(`SELECT pg_replication_slot_advance('pg03', pg_current_wal_flush_lsn())`);
+    let verdict: string | undefined;
+    const judging = failover.verdict().then((result) => (verdict = result));
+    await eventually(() => follow().then(() => verdict !== undefined));
+    assert.equal(await judging, 'removable');
+  });
+
+  it('so does an all-visible bit of a page that is not frozen', async () => {
+    const verdictWith = await editingMap(await Failover.after(members, [], [UPDATE]));
+    assert.deepEqual([await verdictWith(1), await verdictWith(0)], ['removable', 'map-bits']);
+  });
+
+  it("the maps are not compared if the server's records name their pages", async () => {
+    const failover = await Failover.after(members, [UPDATE], [UPDATE]);
+    const version = Number(await failover.next.ask('SHOW server_version_num'));
+    const namesPages = version >= 180_006 || (version >= 170_011 && version < 180_000);
+    await failover.next.ask('VACUUM FREEZE other');
+    await failover.next.ask('CHECKPOINT');
+    assert.equal(await failover.verdict(), namesPages ? 'removable' : 'map-bits');
   });
 
   it('a hint that the tail has committed a row does not survive the cut', async () => {

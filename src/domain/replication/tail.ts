@@ -20,7 +20,7 @@ export type TailRule =
   | 'length'
   | 'record'
   | 'page'
-  | 'frozen-bits'
+  | 'map-bits'
   | 'transaction-status'
   | 'file-number'
   | 'file-list'

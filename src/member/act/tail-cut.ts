@@ -66,7 +66,9 @@ export class TailCut {
   async #cut(cutter: TailCutter, primary: Upstream, signal: AbortSignal): Promise<'start' | 'look-again'> {
     const { member, shared, store, chronicle, log } = this.#options;
     const began = monotonic();
-    const tail = await cutter.judge(primary, signal);
+    const entitled = [...(shared.trusted?.entitled.keys() ?? [])];
+    const successors = entitled.filter((name) => name !== primary.name && name !== member);
+    const tail = await cutter.judge({ ...primary, successors }, signal);
     if (tail.kind === 'stays') {
       const text = `pg_rewind must undo the WAL that ${primary.name} lacks, because ${tail.why}`;
       log.info(events.nativeTail, { primary: primary.name, rule: tail.rule }, text);

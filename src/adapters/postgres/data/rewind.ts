@@ -121,7 +121,7 @@ export async function untilCheckpoint(
     return wal;
   throw new PgcmError(
     'unavailable',
-    `${from.name} has completed no checkpoint since its promotion, and pg_rewind needs one: run CHECKPOINT there`,
+    `${from.name} has completed no checkpoint since its promotion, and the repair of ${options.member} needs one: run CHECKPOINT there`,
   );
 }
 

@@ -12,9 +12,9 @@ import {
   type RecordContent,
 } from '../wal/record-content.js';
 import { isSound, readWal, type WalEnding } from '../wal/wal-reader.js';
+import { mapPageKey } from './compare-maps.js';
 import type { CrashedData } from './crashed-data.js';
 import { TailDoubt } from './doubt.js';
-import { mapPageKey } from './frozen-bits.js';
 import { clearedBits, MAP_FORK } from './map-bits.js';
 import { PageSet } from './pages.js';
 import { pathOf } from './relation-files.js';
@@ -89,6 +89,11 @@ export interface CreatedFiles {
   readonly created: ReadonlySet<string>;
   /** The pages of visibility maps of which the replay has an image. */
   readonly overwritten: ReadonlySet<string>;
+  /**
+   * Whether a record that clears a bit names the map's page, as since 17.11 and 18.6. Such a server writes that page
+   * only after the record. The installed binary cannot tell, because it may be newer than the one that has crashed.
+   */
+  readonly logsMapPages: boolean;
   /** The first OID that the new primary may hand out. */
   readonly firstFreeOid: number;
 }
@@ -107,9 +112,11 @@ export async function readReplay(
 ): Promise<CreatedFiles> {
   const [created, overwritten] = [new Set<string>(), new Set<string>()];
   let firstFreeOid = data.nextOid;
+  let logsMapPages = false;
   const { end } = await readRecords(data, data.control.redo, fork, signal, (content) => {
     const { manager, type, xid, blocks, record, main } = content;
     for (const page of blocks) {
+      if (page.fork === MAP_FORK) logsMapPages ||= clearedBits(content).length > 0;
       if (!page.isOverwritten) continue;
       pages.delete(page);
       if (page.fork === MAP_FORK)
@@ -127,7 +134,7 @@ export async function readReplay(
       throw new TailDoubt('full-page-writes', 'full_page_writes has changed since the last checkpoint');
   });
   if (end !== fork) throw damageAfter(end);
-  return { created, overwritten, firstFreeOid };
+  return { created, overwritten, logsMapPages, firstFreeOid };
 }
 
 function readRecords(

@@ -3,16 +3,16 @@ import { join } from 'node:path';
 import { haveSamePast, leftAt } from '../../../domain/replication/ancestry.js';
 import type { TailVerdict } from '../../../domain/replication/tail.js';
 import { parsePosition, type TimelineSwitch } from '../../../domain/replication/wal-position.js';
-import type { Upstream } from '../../../domain/server.js';
+import type { EntitledPrimary, Upstream } from '../../../domain/server.js';
 import { checkSameCluster, compareLastBytes } from '../data/compare.js';
 import type { ServerOptions } from '../options.js';
 import { configuredValue } from '../process/start-settings.js';
 import { LocalWal } from '../wal/local-wal.js';
 import { readPrimaryWal, type PrimaryWal } from '../wal/primary-wal.js';
 import { readUsedHistory, walFileName } from '../wal/timeline-history.js';
+import { requireMapBits } from './compare-maps.js';
 import { readCrashedData, requireAccountableWal, type CrashedData } from './crashed-data.js';
 import { TailDoubt } from './doubt.js';
-import { requireFrozenBits } from './frozen-bits.js';
 import { requireUnwritten } from './pages.js';
 import { readReplay, readTail } from './records.js';
 import { listOwnFiles, listPrimaryFiles, requireSameFiles } from './relation-files.js';
@@ -21,7 +21,7 @@ import { requireNoStatus, SavedStatuses } from './statuses.js';
 /** See `TailCutter.judge`. docs/developers/tail.md explains why these rules suffice. */
 export async function judgeTail(
   options: ServerOptions,
-  primary: Upstream,
+  primary: EntitledPrimary,
   signal: AbortSignal,
 ): Promise<TailVerdict> {
   try {
@@ -32,7 +32,11 @@ export async function judgeTail(
   }
 }
 
-async function examine(options: ServerOptions, primary: Upstream, signal: AbortSignal): Promise<TailVerdict> {
+async function examine(
+  options: ServerOptions,
+  primary: EntitledPrimary,
+  signal: AbortSignal,
+): Promise<TailVerdict> {
   const data = await readCrashedData(options, signal);
   if (data === undefined) return { kind: 'none' };
   const { timeline, segmentSize, systemIdentifier } = data.control;
@@ -59,7 +63,7 @@ async function examine(options: ServerOptions, primary: Upstream, signal: AbortS
   statuses.requireAllExplained();
   await requireSameFiles(data, { own, primary: theirs }, files);
   await requireUnwritten(data, pages, position, signal);
-  await requireFrozenBits(options, data, { own, ...files }, primary, signal);
+  if (!files.logsMapPages) await requireMapBits(options, data, { own, ...files }, primary, signal);
   return { kind: 'removable', fork, end, primaryTimeline: wal.timeline };
 }
 

@@ -2,7 +2,10 @@ import { hash } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
-import type { Upstream } from '../../../domain/server.js';
+import { slotOf } from '../../../domain/replication/entitlement.js';
+import type { EntitledPrimary } from '../../../domain/server.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { until } from '../../../util/time/until.js';
 import { untilCheckpoint } from '../data/rewind.js';
 import type { ServerOptions } from '../options.js';
 import { askMember } from '../wal/primary-wal.js';
@@ -15,15 +18,17 @@ import type { FileList } from './relation-files.js';
 
 /**
  * Most releases of PostgreSQL can write a cleared bit of the visibility map before they flush its record. No WAL then
- * tells of it, so the maps are compared with the primary's. Only a missing all-frozen bit does harm: see map-bits.ts.
+ * tells of it, so the maps are compared with the primary's. map-bits.ts says why a missing bit does harm.
  */
 
 const PAGE_BYTES = LAYOUT['Database block size'];
-const FROZEN_BITS = 0b1010_1010;
 const ZEROS = Buffer.alloc(PAGE_BYTES);
 
 /** Keeps a query below the limit for an argument, and its answer below that for an output. */
 const BATCH = { digests: 1_000, contents: 250 } as const;
+
+/** How long the primary's standbys get to flush its present WAL. */
+const FLUSH_LIMIT: Milliseconds = 5_000;
 
 interface MapPage {
   readonly path: string;
@@ -35,13 +40,13 @@ export const mapPageKey = (path: string, block: number): string => `${path} ${bl
 
 /**
  * @param overwritten the `mapPageKey` of each page of which the replay has an image
- * @throws TailDoubt if the primary has an all-frozen bit that this member lacks, even one that it has set after the fork
+ * @throws TailDoubt if the primary has a bit that this member lacks, even one that it has set after the fork
  */
-export async function requireFrozenBits(
+export async function requireMapBits(
   options: ServerOptions,
   data: CrashedData,
   { own, overwritten }: { readonly own: FileList; readonly overwritten: ReadonlySet<string> },
-  primary: Upstream,
+  primary: EntitledPrimary,
   signal: AbortSignal,
 ): Promise<void> {
   const pages = await Array.fromAsync(ownPages(data, own, overwritten));
@@ -65,8 +70,40 @@ export async function requireFrozenBits(
   const different = pages.filter(({ bits }, at) => hash('sha256', bits) !== digests[at]);
   const contents = await ask(different, BATCH.contents, `encode(bits, 'base64')`);
   for (const [at, { path, block, bits }] of different.entries())
-    if (Buffer.from(contents[at] ?? '', 'base64').some((byte, n) => byte & FROZEN_BITS & ~bits.readUInt8(n)))
-      throw new TailDoubt('frozen-bits', `block ${block} of ${path} lacks a bit that ${primary.name} has`);
+    if (Buffer.from(contents[at] ?? '', 'base64').some((byte, n) => byte & ~bits.readUInt8(n)))
+      throw new TailDoubt('map-bits', `block ${block} of ${path} lacks a bit that ${primary.name} has`);
+  await requireReplicated(options, primary, signal);
+}
+
+/** The primary may lack a bit only because it has just cleared it too. A successor without that record would keep the bit. */
+async function requireReplicated(
+  options: ServerOptions,
+  primary: EntitledPrimary,
+  signal: AbortSignal,
+): Promise<void> {
+  const { position } = await askMember(
+    options,
+    primary,
+    z.object({ position: z.string().regex(/^\w+\/\w+$/) }),
+    signal,
+    {
+      position: 'pg_current_wal_insert_lsn()',
+      // The commit of this transaction makes an idle primary flush its WAL.
+      transaction: 'pg_current_xact_id()',
+    },
+  );
+  const slots = primary.successors.map(slotOf).join();
+  const isEverywhere = async (): Promise<boolean> => {
+    const { flushed } = await askMember(options, primary, z.object({ flushed: z.boolean() }), signal, {
+      flushed: `pg_current_wal_flush_lsn() >= '${position}' AND
+        '{${slots}}'::name[] <@ ARRAY(SELECT slot_name FROM pg_replication_slots WHERE restart_lsn >= '${position}')`,
+    });
+    return flushed;
+  };
+  if (
+    !(await until(isEverywhere, { what: 'waiting for the standbys', every: 50, limit: FLUSH_LIMIT }, signal))
+  )
+    throw new TailDoubt('map-bits', `a standby that may be promoted lacks the latest WAL of ${primary.name}`);
 }
 
 /** A page of zeros has had no bit at the last checkpoint, and the replay has an image of each page that got one since. */

@@ -36,6 +36,7 @@ Benchmarks
               at full speed? It reports their phases, and checks the time left that pgcm prints. --only chooses from
               backup, verify, switchover, rejoin, restart, rebuild, basebackup, restore and patroni. --runs (1) repeats
               the switchover and both rejoins, which are compared from the start of the cluster manager's service.
+              --dirty is the megabytes that change after the last checkpoint (a quarter of the data).
               It fails if a write is lost. The hosts share a disk of 40 GB, which must hold five copies and their WAL.
   routes      How fast do many proxies redirect their PgBouncer when the primary changes?
   idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?

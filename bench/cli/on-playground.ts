@@ -38,8 +38,10 @@ export function benchOnPlayground(bench: Name, values: Values, output: Output): 
       benchBackup(playground, { runs, scale: scaleOf(values), ...output }),
     );
   if (bench === 'size') {
+    const gigabytes = gigabytesIn(values.gigabytes ?? '2');
     const shape = {
-      gigabytes: gigabytesIn(values.gigabytes ?? '2'),
+      gigabytes,
+      dirtyMegabytes: wholeNumber('dirty', values.dirty ?? String(Math.ceil(gigabytes * 266)), 1),
       relations: wholeNumber('relations', values.relations ?? '15000', 20),
     };
     const only = someOf('only', values.only, sizeSteps);

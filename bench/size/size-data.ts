@@ -11,6 +11,8 @@ export const LONGEST_MS = 3_600_000;
 export interface Shape {
   readonly gigabytes: number;
   readonly relations: number;
+  /** The size of the table `hot`, which decides how much WAL a member replays. */
+  readonly dirtyMegabytes: number;
 }
 
 /** Each host believes that it has the whole disk to itself, so it would choose more. */
@@ -18,7 +20,7 @@ export const WAL_SETTINGS = { min_wal_size: '256MB', max_wal_size: '3GB', checkp
 
 const TENANTS = 5;
 
-/** Each row of `hot` has a page of its own, so that this cheap statement makes a quarter of the database dirty. */
+/** Each row of `hot` has a page of its own, so that this cheap statement makes the whole table dirty. */
 const DIRTY =
   'set enable_seqscan = off; set enable_bitmapscan = off; set jit = off; update hot set n = n + 1 where id > 0';
 
@@ -44,11 +46,14 @@ function tenantsOf({ relations }: Shape): string {
 }
 
 /** The documents are full pages of hexadecimal digits. They are cut from 32 MB of noise, which is cheaper than hashing each. */
-function rowsOf({ gigabytes, relations }: Shape): string {
-  const documents = Math.max(1_000, Math.round((gigabytes * 0.56 * 2 ** 20 - relations * 14) / 2));
+function rowsOf({ gigabytes, relations, dirtyMegabytes }: Shape): string {
+  const documents = Math.max(
+    1_000,
+    Math.round((gigabytes * 0.82 * 2 ** 20 - dirtyMegabytes * 1_024 - relations * 14) / 2),
+  );
   const noise = "(select string_agg(sha512(int4send(n)), '') from generate_series(1, 500000) n)";
   return `create table hot (id int primary key, n int, filler text) with (fillfactor = 10, autovacuum_enabled = off);
-    insert into hot select n, 0, repeat('x', 420) from generate_series(1, ${Math.ceil(gigabytes * 34_000)}) n;
+    insert into hot select n, 0, repeat('x', 420) from generate_series(1, ${dirtyMegabytes * 128}) n;
     create table documents (id int, body text) with (autovacuum_enabled = off);
     insert into documents select n, encode(substring(${noise} from (random() * 31e6)::int + 1 for 960), 'hex')
       from generate_series(1, ${documents}) n;`;

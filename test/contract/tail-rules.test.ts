@@ -191,6 +191,13 @@ describe('the verdict on a tail', () => {
     assert.deepEqual([await verdictWith(1), await verdictWith(0)], ['removable', 'map-bits']);
   });
 
+  it('a bit that the primary has set after the fork does not keep the tail', async () => {
+    const failover = await Failover.after(members, ['INSERT INTO other VALUES (2)', 'CHECKPOINT'], [UPDATE]);
+    for (const statement of ['VACUUM FREEZE other', 'CHECKPOINT']) await failover.next.ask(statement);
+    await failover.cut();
+    await failover.rejoin();
+  });
+
   it("the maps are not compared if the server's records name their pages", async () => {
     const failover = await Failover.after(members, [UPDATE], [UPDATE]);
     const version = Number(await failover.next.ask('SHOW server_version_num'));

@@ -8,12 +8,13 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { until } from '../../../util/time/until.js';
 import { untilCheckpoint } from '../data/rewind.js';
 import type { ServerOptions } from '../options.js';
-import { askMember } from '../wal/primary-wal.js';
+import { askMember, type PrimaryWal } from '../wal/primary-wal.js';
 import { viewOf } from '../wal/wal-format.js';
 import { LAYOUT, type CrashedData } from './crashed-data.js';
 import { TailDoubt } from './doubt.js';
 import { hasValidChecksum } from './page-checksum.js';
-import { MAP_HEADER } from './map-bits.js';
+import { MAP_HEADER, pagesWithMissingBits } from './map-bits.js';
+import { storedPages } from './pages.js';
 import type { FileList } from './relation-files.js';
 
 /**
@@ -22,6 +23,8 @@ import type { FileList } from './relation-files.js';
  */
 
 const PAGE_BYTES = LAYOUT['Database block size'];
+const FLAGS_AT = 10;
+const PD_ALL_VISIBLE = 4;
 const ZEROS = Buffer.alloc(PAGE_BYTES);
 
 /** Keeps a query below the limit for an argument, and its answer below that for an output. */
@@ -40,19 +43,23 @@ export const mapPageKey = (path: string, block: number): string => `${path} ${bl
 
 /**
  * @param overwritten the `mapPageKey` of each page of which the replay has an image
- * @throws TailDoubt if the primary has a bit that this member lacks, even one that it has set after the fork
+ * @throws TailDoubt if the primary has a bit that this member may have had at the fork, and lacks now
  */
 export async function requireMapBits(
   options: ServerOptions,
   data: CrashedData,
-  { own, overwritten }: { readonly own: FileList; readonly overwritten: ReadonlySet<string> },
+  {
+    own,
+    overwritten,
+    wal,
+  }: { readonly own: FileList; readonly overwritten: ReadonlySet<string>; readonly wal: PrimaryWal },
   primary: EntitledPrimary,
   signal: AbortSignal,
 ): Promise<void> {
   const pages = await Array.fromAsync(ownPages(data, own, overwritten));
   if (pages.length === 0) return;
   // Only then do the primary's files have every bit from before the fork.
-  await untilCheckpoint(options, primary, signal);
+  if (wal.checkpointTimeline !== wal.timeline) await untilCheckpoint(options, primary, signal);
   const ask = async (some: readonly MapPage[], size: number, expression: string): Promise<string[]> => {
     const answers: string[] = [];
     for (let at = 0; at < some.length; at += size) {
@@ -69,9 +76,17 @@ export async function requireMapBits(
   const digests = await ask(pages, BATCH.digests, `encode(sha256(bits), 'hex')`);
   const different = pages.filter(({ bits }, at) => hash('sha256', bits) !== digests[at]);
   const contents = await ask(different, BATCH.contents, `encode(bits, 'base64')`);
-  for (const [at, { path, block, bits }] of different.entries())
-    if (Buffer.from(contents[at] ?? '', 'base64').some((byte, n) => byte & ~bits.readUInt8(n)))
-      throw new TailDoubt('map-bits', `block ${block} of ${path} lacks a bit that ${primary.name} has`);
+  for (const [at, { path, block, bits }] of different.entries()) {
+    const table = path.replace(/_vm$/, '');
+    const blocks = pagesWithMissingBits(block, bits, Buffer.from(contents[at] ?? '', 'base64'));
+    // A heap page loses this flag only after its WAL. So without it, the primary's bit is outdated, or from after the fork.
+    for await (const heap of storedPages(data, table, blocks, signal))
+      if (heap.page.readUInt16LE(FLAGS_AT) & PD_ALL_VISIBLE)
+        throw new TailDoubt(
+          'map-bits',
+          `${path} lacks a bit for block ${heap.block} that ${primary.name} has`,
+        );
+  }
   await requireReplicated(options, primary, signal);
 }
 

@@ -58,3 +58,13 @@ export function clearedBits({ manager, type, blocks, record, main }: RecordConte
       mask: clearing.bit << (2 * (block % BLOCKS_PER_BYTE)),
     }));
 }
+
+/** The heap pages for which `theirs` has a bit that `own` lacks. Both are this block of a map, without its header. */
+export function* pagesWithMissingBits(block: number, own: Buffer, theirs: Buffer): Generator<number> {
+  for (const [at, byte] of theirs.entries()) {
+    const missing = byte & ~own.readUInt8(at);
+    for (let n = 0; n < BLOCKS_PER_BYTE; n += 1)
+      if ((missing >> (2 * n)) & (ALL_VISIBLE | ALL_FROZEN))
+        yield block * BLOCKS_PER_PAGE + at * BLOCKS_PER_BYTE + n;
+  }
+}

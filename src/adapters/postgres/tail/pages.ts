@@ -15,7 +15,7 @@ const FORK_SUFFIXES = ['', '_fsm', '_vm', '_init'];
 const ZEROS = Buffer.alloc(PAGE_BYTES);
 
 interface FilePages {
-  /** Any page of that file. */
+  /** Any page of that fork. */
   readonly sample: PageId;
   /** For a page of the visibility map: the bits that the tail has cleared. */
   readonly blocks: Map<number, MapBit[]>;
@@ -23,10 +23,10 @@ interface FilePages {
 
 const partOf = (block: number): number => Math.floor(block / PAGES_PER_FILE);
 
-const keyOf = ({ relation: { tablespace, database, file }, fork, block }: PageId): string =>
-  `${tablespace} ${database} ${file} ${fork} ${partOf(block)}`;
+const keyOf = ({ relation: { tablespace, database, file }, fork }: PageId): string =>
+  `${tablespace} ${database} ${file} ${fork}`;
 
-/** Pages of relations, grouped by their files. */
+/** Pages of relations, grouped by their forks. */
 export class PageSet {
   readonly #files = new Map<string, FilePages>();
 
@@ -48,6 +48,41 @@ export class PageSet {
   }
 }
 
+interface StoredPage {
+  readonly block: number;
+  /** All zeros if the page is missing. The next page overwrites it. */
+  readonly page: Buffer;
+}
+
+/**
+ * Reads pages of one fork from the disk.
+ * @param first the path of the fork's first file
+ * @throws TailDoubt if a page fails its checksum
+ */
+export async function* storedPages(
+  { directory }: CrashedData,
+  first: string,
+  blocks: Iterable<number>,
+  signal: AbortSignal,
+): AsyncGenerator<StoredPage> {
+  const page = Buffer.alloc(PAGE_BYTES);
+  for (const [part, ofPart] of Map.groupBy(
+    [...blocks].toSorted((a, b) => a - b),
+    partOf,
+  )) {
+    await using file = await ifExists(open(join(directory, part > 0 ? `${first}.${part}` : first)));
+    for (const block of ofPart) {
+      signal.throwIfAborted();
+      page.fill(0);
+      await file?.read(page, 0, PAGE_BYTES, (block % PAGES_PER_FILE) * PAGE_BYTES);
+      // A torn page can have its old header, and new rows.
+      if (!page.equals(ZEROS) && !hasValidChecksum(viewOf(page), block))
+        throw new TailDoubt('page', `block ${block} of ${first} fails its checksum`);
+      yield { block, page };
+    }
+  }
+}
+
 /** @throws TailDoubt unless each page on the disk is missing, has only zeros, or was last changed before the fork, and has its bits */
 export async function requireUnwritten(
   data: CrashedData,
@@ -55,23 +90,13 @@ export async function requireUnwritten(
   fork: bigint,
   signal: AbortSignal,
 ): Promise<void> {
-  const page = Buffer.alloc(PAGE_BYTES);
   for (const { sample, blocks } of pages.files) {
-    if (blocks.size === 0) continue;
-    const [suffix, part] = [FORK_SUFFIXES[sample.fork], partOf(sample.block)];
+    const suffix = FORK_SUFFIXES[sample.fork];
     if (suffix === undefined) throw new RangeError(`a record names the unknown fork ${sample.fork}`);
-    const path = `${pathOf(data, sample.relation)}${suffix}${part > 0 ? `.${part}` : ''}`;
-    await using file = await ifExists(open(join(data.directory, path)));
-    for (const [block, bits] of [...blocks].toSorted(([a], [b]) => a - b)) {
-      signal.throwIfAborted();
-      page.fill(0);
-      await file?.read(page, 0, PAGE_BYTES, (block % PAGES_PER_FILE) * PAGE_BYTES);
-      if (bits.some(({ byte, mask }) => (page.readUInt8(byte) & mask) === 0))
+    const path = `${pathOf(data, sample.relation)}${suffix}`;
+    for await (const { block, page } of storedPages(data, path, blocks.keys(), signal)) {
+      if (blocks.get(block)?.some(({ byte, mask }) => (page.readUInt8(byte) & mask) === 0))
         throw new TailDoubt('page', `it has cleared a bit in block ${block} of ${path}`);
-      if (page.equals(ZEROS)) continue;
-      // A torn page can have its old header, and new rows.
-      if (!hasValidChecksum(viewOf(page), block))
-        throw new TailDoubt('page', `block ${block} of ${path} fails its checksum`);
       if ((BigInt(page.readUInt32LE(0)) << 32n) + BigInt(page.readUInt32LE(4)) > fork)
         throw new TailDoubt('page', `it has reached block ${block} of ${path}`);
     }

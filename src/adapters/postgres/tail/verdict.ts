@@ -14,7 +14,7 @@ import { requireMapBits } from './compare-maps.js';
 import { readCrashedData, requireAccountableWal, type CrashedData } from './crashed-data.js';
 import { TailDoubt } from './doubt.js';
 import { requireUnwritten } from './pages.js';
-import { readReplay, readTail } from './records.js';
+import { readReplay, readTail, type CreatedFiles, type TailChanges } from './records.js';
 import { listOwnFiles, listPrimaryFiles, requireSameFiles } from './relation-files.js';
 import { requireNoStatus, SavedStatuses } from './statuses.js';
 
@@ -49,22 +49,37 @@ async function examine(
   const fork = { timeline, position };
 
   requireAccountableWal(data, position);
-  await requireSameHistory(options, data, fork, wal, primary, signal);
-  await requireNoReturn(options, data, fork, signal);
-  await requireNoSnapshot(data, position);
-  const { end, pages, transactions } = await readTail(data, fork, signal);
-  await requireNoStatus(data, transactions);
-  const statuses = await SavedStatuses.read(data);
-  const [files, own, theirs] = await Promise.all([
-    readReplay(data, fork, pages, statuses, signal),
+  // On a busy host, each login to the primary takes as long as reading megabytes of WAL.
+  const checks = [
+    requireSameHistory(options, data, fork, wal, primary, signal),
+    requireNoReturn(options, data, fork, signal),
+    readOwnWal(data, fork, signal),
     listOwnFiles(data),
     listPrimaryFiles(options, data, primary, signal),
-  ]);
-  statuses.requireAllExplained();
+  ] as const;
+  // None may outlive the verdict, and the first in this order names the rule.
+  for (const outcome of await Promise.allSettled(checks))
+    if (outcome.status === 'rejected') throw outcome.reason;
+  const [, , { end, pages, files }, own, theirs] = await Promise.all(checks);
   await requireSameFiles(data, { own, primary: theirs }, files);
   await requireUnwritten(data, pages, position, signal);
-  if (!files.logsMapPages) await requireMapBits(options, data, { own, ...files }, primary, signal);
+  if (!files.logsMapPages) await requireMapBits(options, data, { own, wal, ...files }, primary, signal);
   return { kind: 'removable', fork, end, primaryTimeline: wal.timeline };
+}
+
+/** @returns of the tail's pages, those that the replay does not overwrite */
+async function readOwnWal(
+  data: CrashedData,
+  fork: TimelineSwitch,
+  signal: AbortSignal,
+): Promise<TailChanges & { readonly files: CreatedFiles }> {
+  await requireNoSnapshot(data, fork.position);
+  const tail = await readTail(data, fork, signal);
+  await requireNoStatus(data, tail.transactions);
+  const statuses = await SavedStatuses.read(data);
+  const files = await readReplay(data, fork, tail.pages, statuses, signal);
+  statuses.requireAllExplained();
+  return { ...tail, files };
 }
 
 /** Two promotions can give two timelines the same number. */

@@ -168,7 +168,12 @@ function whatIsWrong(
   const isSpare = members.some((one) => one.online === true && answersAsPrimary(one));
   if (online === false && manager.isNative) return statusFinding('member-unreported', name, { isSpare });
   if (online === false) return statusFinding('member-offline-in-manager', name);
-  const state = reportOf(facts, name)?.state ?? '';
+  const { state = '', hasFailed, problem, doing = '' } = reportOf(facts, name) ?? {};
+  if (state === 'vanished')
+    return statusFinding('member-data-missing', name, { isSpare: isSpare && manager.isNative });
+  // The kind `postgres-error` quotes a `problem`.
+  if (role === 'stopped' && hasFailed === true && problem === undefined)
+    return statusFinding('member-repair-fails', name, { error: foreign(doing) });
   const error = checkupOf(facts.nodes.find((node) => node.name === name))?.receiverError;
   const stream = { ...manager, receiver: error === undefined ? undefined : foreign(error) };
   if (role === 'stopped' || state === 'unknown')
@@ -184,6 +189,6 @@ function whatIsWrong(
     : statusFinding('member-slot-taken', name, { ...stream, ...holder, slot });
 }
 
-/** A copy can have the member's name too. A loopback address does not tell the two apart. */
+/** A copy can have the member's name too. */
 const isMember = ({ application, address: from }: SlotHolder, name: string, address: string): boolean =>
-  application === name && (address === '' || /^(127\.|::1$)/.test(from) || isSameHost(from, address));
+  application === name && (address === '' || isSameHost(from, address));

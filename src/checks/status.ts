@@ -33,6 +33,7 @@ import type { HostCertificate } from '../domain/operations/upkeep.js';
 import { allCertificates, expiryProblems, missingSiteCertificates } from './certificate-ends.js';
 import { rowOf } from '../domain/checks/finding-kinds.js';
 import { judge, type ClusterVerdict, type HealthVerdict } from '../domain/checks/verdict.js';
+import { onRunningHost } from './circumstances/running-hosts.js';
 import { duringMove } from './during-move.js';
 import type { MoveIn } from '../domain/move/move-in.js';
 import type { LostCommits } from '../domain/replication/recovery.js';
@@ -225,7 +226,11 @@ export async function clusterStatus(
   ];
   const isPlanned = plannedIn(known);
   const explained = duringMove(
-    duringRepairs(all, known.reports, isPlanned),
+    duringRepairs(
+      all.map((one) => onRunningHost(one, facts)),
+      known.reports,
+      isPlanned,
+    ),
     move,
     sources.isNativeHost === true,
   );

@@ -1,4 +1,5 @@
 import type { ArchiveKeeping } from '../domain/backup/archive.js';
+import type { HostAnswer } from '../domain/cluster/host-probe.js';
 import type { DiskProbe } from '../domain/checks/disk-health.js';
 import type { MemberTrials } from '../domain/checks/rehearsal.js';
 import type { AdmissionProbes, LocalClients } from '../domain/checks/serving.js';
@@ -58,8 +59,8 @@ export interface MemberOptions {
   readonly heardAt: SharedStateOptions['heardAt'];
   readonly chooseEtcdMember: EtcdLeaderOptions['chooseEtcdMember'];
   readonly moveLeader: EtcdLeaderOptions['moveLeader'];
-  /** Returns the URLs of unresponsive etcd members. This call works even if etcd has no quorum. */
-  readonly silentEtcdMembers: (signal: AbortSignal) => Promise<readonly string[]>;
+  /** Returns the URLs of unresponsive etcd members, with what their ports say. This call works even if etcd has no quorum. */
+  readonly silentEtcdMembers: (signal: AbortSignal) => Promise<ReadonlyMap<string, HostAnswer>>;
   /** Whether most members of etcd are within reach, even if their disks hang. */
   readonly reachesEtcd?: (signal: AbortSignal) => Promise<boolean>;
   readonly ask: PeersOptions['ask'];

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { eventually } from '../support/eventually.js';
@@ -107,5 +107,38 @@ describe('ordinary faults, and the commands that status gives for them', () => {
     shell(/psql .*'(?=\. )/.exec(next)?.[0] ?? assert.fail(next), copy);
     await gone('member-slot-taken', 'member-without-wal');
     assert.ok(await standby.streams());
+  });
+
+  it('a host whose pgcm alone is stopped needs no start, and is not given up', async () => {
+    const [, standby] = await roles();
+    await standby.stop();
+    const { way_out: next } = await shown('member-unreported');
+    assert.match(next, new RegExp(`^its host runs.* on ${standby.name}: systemctl restart pgcm-supervise$`));
+    standby.start();
+    await gone('member-unreported', 'inspection-unanswered');
+  });
+
+  it('a member whose disk is not mounted says so, and comes back with the disk', async () => {
+    const [, standby] = await roles();
+    await standby.crash();
+    renameSync(standby.data, `${standby.data}.disk`);
+    mkdirSync(standby.data, 0o700);
+    standby.start();
+    await shown('member-data-missing');
+    renameSync(`${standby.data}.disk`, standby.data);
+    await gone('member-data-missing', 'member-postgres-unusable');
+    await roles();
+  });
+
+  it('a base backup that lacks its volume is no work in progress', async () => {
+    const [, standby] = await roles();
+    await standby.crash();
+    for (const path of [standby.data, join(standby.state, 'data')]) rmSync(path, { recursive: true });
+    writeFileSync(join(standby.state, 'volume'), `${standby.data}\n`);
+    standby.start();
+    const { text } = await shown('member-repair-fails', /is not mounted/);
+    shell(text.split('run there: ')[1] ?? assert.fail(text), '');
+    await roles();
+    await gone('member-repair-fails');
   });
 });

@@ -628,7 +628,7 @@ describe('findings', () => {
 
   it('a node without quorum causes only one finding, which uses the message from the cluster manager', async () => {
     const { facts, options } = await healthyFacts();
-    const obstacle = withoutEtcd(['https://10.0.0.1:2379']);
+    const obstacle = withoutEtcd(new Map([['https://10.0.0.1:2379', 'silent']]));
     const cut = manager('pg03', { obstacles: [obstacle] })(topology('pg03', { quorum: false })(facts));
     const found = switchoverFindings(cut, options, 'test').filter(({ kind }) => kind === 'no-quorum');
     assert.deepEqual(

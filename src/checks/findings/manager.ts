@@ -10,6 +10,7 @@ import {
   valueOf,
   type Facts,
 } from '../observe.js';
+import { withOneEtcdOutage } from '../circumstances/etcd-outage.js';
 import { mayServeUnseen, membersOf } from '../members.js';
 import type { Finding } from '../../domain/checks/finding.js';
 import { foreign, plainValues, UNCODED } from '../../domain/problems/problem.js';
@@ -44,8 +45,9 @@ function primary(facts: Facts): readonly Finding[] {
  * Returns the conditions in the cluster manager that can get in the way of a switchover, such as maintenance mode.
  * Merges the reports of all nodes, and removes duplicates.
  */
-export function obstaclesOf({ nodes }: Facts): readonly Finding[] {
-  const all = nodes.flatMap(({ inspection }) => valueOf(inspection)?.manager?.obstacles ?? []);
+export function obstaclesOf(facts: Facts): readonly Finding[] {
+  const reported = facts.nodes.flatMap(({ inspection }) => valueOf(inspection)?.manager?.obstacles ?? []);
+  const all = withOneEtcdOutage(reported, facts);
   // 0.6.0 sends the same obstacles without their codes.
   const isTwin = (one: Finding, other: Finding): boolean =>
     [one.code, other.code].includes(UNCODED)

@@ -1,3 +1,4 @@
+import { silentMembers } from '../../adapters/etcd/silent-members.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import {
   memberRegistration,
@@ -20,9 +21,6 @@ import type { MemberOptions } from '../../member/options.js';
 
 /** The timeout for a request to `pgcm supervise` on another member. */
 const MEMBER_TIMEOUT = 1_000;
-
-/** How long a single member of etcd may take to answer. */
-const ETCD_MEMBER_TIMEOUT = 500;
 
 /**
  * The time allowed for one iteration of the loop that manages PostgreSQL. It must be long enough for a clean shutdown
@@ -94,7 +92,7 @@ export function wireMember(config: ConfigOf<'supervise'>, adapters: MemberAdapte
     heardAt: () => etcd.heardAt,
     chooseEtcdMember: (primary, signal) => etcd.chooseMember(primary, signal),
     reachesEtcd: (signal) => reachesMostVoters(etcd, signal),
-    silentEtcdMembers: (signal) => etcd.silentMembers(ETCD_MEMBER_TIMEOUT, signal),
+    silentEtcdMembers: (signal) => silentMembers(etcd, signal),
     // Do not change the etcd leader while `pgcm failover` holds its lock. If that command is killed, the proxies
     // notice it only when the lock's lease expires. A new etcd leader restarts the countdown of every lease, so
     // clients could stay paused for longer. Clusters that share an etcd would push its leader back and forth.

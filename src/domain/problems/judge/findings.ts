@@ -72,6 +72,14 @@ export const statusFinding = findings({
       withReceiver(`this standby receives no WAL, because pid ${v.pid} (user ${v.user}, application ${v.application}, from ${v.address || "the primary's host"}) holds its slot ${v.slot} on the primary`, v)[0],
       "if that is a copy of a member, run on that copy: psql -c 'ALTER SYSTEM RESET primary_slot_name' -c 'SELECT pg_reload_conf()'. Give any other program a slot of its own",
     ],
+    'member-data-missing': ({ isSpare }: { isSpare: boolean }, member) => [
+      'PostgreSQL on this member is stopped: its data directory is empty now',
+      `mount the disk of its data, and pgcm starts it${isSpare ? `. Only if that data is lost for good, run: pgcm rebuild ${member}` : ''}`,
+    ],
+    'member-repair-fails': ({ error }: { error: ForeignText }) => [
+      `pgcm cannot bring this member back: ${error.text}`,
+      'remove the cause that this error names. pgcm then goes on by itself',
+    ],
     'member-being-repaired': ({ step, advances }: { step: Pick<Problem, 'text'>; advances: boolean }) => [
       `pgcm is bringing this member back: ${step.text}`,
       advances
@@ -145,6 +153,10 @@ export const circumstance = problems({
     [`${member} is being promoted`, `wait some seconds, because ${member} is being promoted. If this stays: ${usual.wayOut}`],
   'under-job': ({ usual }: { usual: Problem }) =>
     ['a job is running', `wait for the running job (see below)${usual.wayOut && `. If it is stuck, ${usual.wayOut}`}`],
+  'under-running-host': (_: undefined, member) =>
+    ['its host runs', `its host runs. Unless a firewall blocks pgcm's ports, run on ${member}: systemctl restart pgcm-supervise`],
+  'under-running-supervise': (_: undefined, member) =>
+    ['its pgcm supervise answers', `its pgcm supervise runs, so check its way to etcd. For the error, run on ${member}: journalctl --unit pgcm-supervise`],
   'under-move': () => ['the cluster is changing its cluster manager'],
   'under-maintenance': ({ ends }: { ends: readonly Problem[] }) =>
     ['maintenance is on', `no standby is promoted during maintenance. To end it, ${ends.map(({ wayOut }) => wayOut).join('; then ')}`],

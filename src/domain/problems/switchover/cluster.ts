@@ -22,13 +22,36 @@ function forNoPrimary(isNative: boolean, mayServeUnseen: boolean): string {
     : 'pgcm status shows what each member waits for; see "The primary is lost" in docs/troubleshooting.md';
 }
 
+/** The URLs of the silent members. The host of an `unreached` one is up, and nothing shows that its etcd is stopped. */
+type SilentEtcd = Record<'urls' | 'unreached' | 'stopped', readonly string[]> & { readonly hostsUp: number };
+
+/** A recovery can lose commits, so it is named only if half of the hosts may be gone. */
+function forSilentEtcd({ urls, unreached, stopped, hostsUp }: SilentEtcd): string {
+  const down = urls.filter((url) => !unreached.includes(url) && !stopped.includes(url));
+  const at = (some: readonly string[]): string =>
+    some.map((url) => url.replace(/^\w+:\/\/|:\d+$/g, '')).join(', ');
+  const start = 'systemctl start pgcm-etcd (if you installed etcd yourself: systemctl start etcd)';
+  return [
+    stopped.length > 0 && `run on ${at(stopped)}: ${start}`,
+    down.length > 0 &&
+      `start the hosts ${at(down)}. If one is already up, check its firewall, and run there: ${start}`,
+    unreached.length > 0 &&
+      `the hosts ${at(unreached)} are up, so no restart or recovery is needed there. A firewall may block the ports 2379 and 2380 between the hosts of etcd. To see whom a member cannot reach, run there: journalctl --unit pgcm-etcd --unit etcd`,
+    down.length >= hostsUp &&
+      'only if the silent hosts are lost for good, run on a surviving database host: pgcm recover --dry-run',
+  ]
+    .filter((step) => step !== false)
+    .map((step, place) => (place === 0 ? step : step.charAt(0).toUpperCase() + step.slice(1)))
+    .join('. ');
+}
+
 /** The state of the whole cluster, in etcd and in the cluster manager. */
 // prettier-ignore
 export const clusterFinding = findings({
   'no-quorum': {
     'node-without-quorum': () => ['this node has no quorum, because it does not reach enough other nodes', 'repair the network, or start the other nodes'],
     'etcd-without-leader': () => ['etcd did not answer in time, although all its members are running. Perhaps they cannot elect a leader', 'look for network problems between the etcd hosts, and run there: journalctl --unit pgcm-etcd --unit etcd'],
-    'etcd-majority-lost': ({ urls }: { urls: readonly string[] }) => [`etcd has no majority, so the primary cannot be moved or replaced. These members of etcd do not answer: ${urls.join(', ')}`, 'start the hosts of these etcd members. If a host is already up, run this on it: systemctl start pgcm-etcd (if you installed etcd yourself: systemctl start etcd). If the hosts are lost for good, run on a surviving database host: pgcm recover --dry-run'],
+    'etcd-majority-lost': (v: SilentEtcd) => [`etcd has no majority, so the primary cannot be moved or replaced. These members of etcd do not answer: ${v.urls.join(', ')}`, forSilentEtcd(v)],
   },
   maintenance: { 'cluster-in-maintenance': () => ['an administrator has stopped all automatic actions', 'run: pgcm maintenance off'] },
   'needs-upgrade': { 'record-needs-upgrade': ({ why }: Why) => [why.text, 'install the newer pgcm on that host, and restart its services'] },

@@ -2,13 +2,15 @@
 // millisecond to load a file. So with a few files instead of 500, pgcm starts almost twice as fast. The code is not
 // minified, and each library has a file of its own.
 // Usage: node scripts/lib/bundle.mjs [FOLDER]. FOLDER is a checkout with compiled code. The default is this checkout.
-import { chmodSync, cpSync, writeFileSync } from 'node:fs';
+import { chmodSync, writeFileSync } from 'node:fs';
+import { isBuiltin } from 'node:module';
 import { join, relative } from 'node:path';
 import { build } from 'rolldown';
 import { libraryList, licenceTexts } from '../package/modules.mjs';
 import { buildId } from './build-id.mjs';
 import { bundlePage } from './bundle-page.mjs';
 import { inRepository, repository } from './checkout.mjs';
+import { describeProto } from './proto.mjs';
 
 const [checkout = repository] = process.argv.slice(2);
 const target = join(checkout, 'dist', 'pgcm');
@@ -39,16 +41,30 @@ function findShared() {
   plain.push(
     ...[...this.getModuleIds()].filter((id) => small.some((one) => id.endsWith(`/dist/src/${one}`))),
   );
-  shared = { start: loadedBy('main.js'), plain: new Set(plain), cluster: new Set(cluster) };
+  shared = { start: loadedBy('process.js'), plain: new Set(plain), cluster: new Set(cluster) };
 }
+
+/**
+ * An import of a built-in module reads all its exports, and so loads what Node.js would load only on demand, such as
+ * stdin and the root certificates. With this plugin, the program reads an export when it uses it.
+ */
+const lazyBuiltins = {
+  name: 'lazy built-ins',
+  resolveId: (name) =>
+    isBuiltin(name) && name !== 'node:module' ? `\0builtin:${name.replace(/^node:/, '')}.cjs` : null,
+  load(id) {
+    const name = /^\0builtin:(.*)\.cjs$/.exec(id)?.[1];
+    return name === undefined ? null : `module.exports = process.getBuiltinModule('node:${name}');`;
+  },
+};
 
 const { output } = await build({
   cwd: checkout,
-  input: ['dist/src/main.js', 'dist/src/daemons/supervise/web-collector.js'],
+  input: ['dist/src/main.js', 'dist/src/compile.js', 'dist/src/daemons/supervise/web-collector.js'],
   platform: 'node',
   // gRPC needs it only for two services that pgcm does not offer: channelz and ORCA.
   external: ['@grpc/proto-loader'],
-  plugins: [{ name: 'shared modules', buildEnd: findShared }],
+  plugins: [{ name: 'shared modules', buildEnd: findShared }, lazyBuiltins],
   logLevel: 'warn',
   output: {
     dir: target,
@@ -56,6 +72,7 @@ const { output } = await build({
     chunkFileNames: '[name].js',
     codeSplitting: {
       groups: [
+        { test: /^\0builtin:|compile-cache\.js$/, name: 'node', priority: 5 },
         { test: library, name: fileOf, debugName: 'libraries', priority: 4 },
         { test: (module) => shared.start.has(module), name: 'start', priority: 3 },
         { test: (module) => shared.plain.has(module), name: 'common', priority: 2 },
@@ -64,7 +81,9 @@ const { output } = await build({
     },
   },
 });
-cpSync(inRepository('node_modules/etcd3/proto'), join(target, 'etcd'), { recursive: true });
+const protos = { etcd: 'node_modules/etcd3/proto/rpc.proto', failover: 'proto/failover.proto' };
+for (const [name, path] of Object.entries(protos))
+  writeFileSync(join(target, `${name}.proto.json`), JSON.stringify(describeProto(inRepository(path))));
 const modules = [
   ...output.flatMap(({ moduleIds = [] }) => moduleIds),
   ...(await bundlePage(join(target, 'web'))),

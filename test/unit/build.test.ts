@@ -1,6 +1,17 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { after, it } from 'node:test';
@@ -36,7 +47,8 @@ it('a command loads few files, and no library that it does not need', () => {
   const forCluster = ['@grpc-grpc-js', 'etcd3', 'long', 'protobufjs', 'zod'];
   for (const [file, most, libraries] of [
     ['main.js', 4, []],
-    ['status.js', 30, forCluster],
+    ['process.js', 5, []],
+    ['status.js', 31, forCluster],
     ['failover.js', 30, forCluster],
   ] as const) {
     const files = [...loadedWith(file)];
@@ -51,8 +63,35 @@ it('only pgcm explain loads the explanations of the findings', () => {
     [...loadedWith(file)].some((name) =>
       readFileSync(packageFile('dist', 'pgcm', name), 'utf8').includes(text),
     );
-  const files = ['main.js', 'status.js', 'failover.js', 'supervise.js', 'proxy.js', 'explain.js'];
+  const files = ['process.js', 'status.js', 'failover.js', 'supervise.js', 'proxy.js', 'explain.js'];
   assert.deepEqual(files.filter(hasTexts), ['explain.js']);
+});
+
+it('commands use the compile cache of the installation, to which no other user can write', async () => {
+  const home = mkdtempSync(join(scratch, 'installed-'));
+  for (const name of ['package.json', 'dist/pgcm'])
+    cpSync(packageFile(name), join(home, name), { recursive: true });
+  const cache = join(home, 'dist/compiled');
+  const start = (file: string, ...args: string[]): Promise<{ readonly stderr: string }> =>
+    run('sh', ['-c', 'umask 0; exec "$@"', 'sh', process.execPath, join(home, 'dist/pgcm', file), ...args], {
+      env: { PATH: process.env['PATH'], NODE_DEBUG_NATIVE: 'COMPILE_CACHE' },
+      maxBuffer: 2 ** 24,
+    });
+  const modes = (): readonly number[] => {
+    const names = ['', ...readdirSync(cache, { recursive: true, encoding: 'utf8' })];
+    return [...new Set(names.map((name) => statSync(join(cache, name)).mode & 0o777))].sort();
+  };
+  await start('main.js', '--help');
+  assert.ok(!existsSync(cache));
+
+  await start('compile.js');
+  assert.match((await start('main.js', '--help')).stderr, /start\.js was accepted/);
+  assert.deepEqual(modes(), [0o644, 0o755]);
+
+  // As on another processor.
+  for (const name of readdirSync(cache)) rmSync(join(cache, name), { recursive: true });
+  await start('main.js', '--help');
+  assert.deepEqual(modes(), [0o600, 0o755]);
 });
 
 /** Bundles a tiny program in a new folder that is no git checkout. @returns the id of the build */
@@ -62,6 +101,7 @@ async function idOf(changes: Readonly<Record<string, string>> = {}): Promise<str
     'package.json': '{"type": "module"}',
     'dist/src/main.js': "import { word } from './word.js'; console.log(word);",
     'dist/src/daemons/supervise/web-collector.js': 'console.log(1);',
+    'dist/src/compile.js': 'console.log(2);',
     'dist/src/word.js': "export const word = 'one';",
     'templates/pgbouncer.ini': 'one',
     ...changes,

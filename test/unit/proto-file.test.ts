@@ -16,13 +16,13 @@ const sample = {
   created_at: { seconds: '12' },
 };
 
-for (const [path, more] of [
-  ['proto/failover.proto', {}],
-  ['node_modules/etcd3/proto/rpc.proto', { oneofs: true }],
+for (const [built, path, more] of [
+  ['failover', 'proto/failover.proto', {}],
+  ['etcd', 'node_modules/etcd3/proto/rpc.proto', { oneofs: true }],
 ] as const) {
   it(`reads ${path} as gRPC's own loader does`, () => {
     const options = { keepCase: true, longs: String, enums: String, defaults: true, ...more };
-    const file = new ProtoFile(packageFile(path), more);
+    const file = new ProtoFile(built, more);
     let compared = 0;
     for (const [name, service] of Object.entries(loadSync(packageFile(path), options))) {
       if ('format' in service) continue;

@@ -1,10 +1,9 @@
 import type * as grpc from '@grpc/grpc-js';
-import { packageFile } from '../../util/files/package-root.js';
 import { ProtoFile } from '../../util/net/proto-file.js';
 
 let loaded: ProtoFile | undefined;
 
-const file = (): ProtoFile => (loaded ??= new ProtoFile(packageFile('proto', 'failover.proto')));
+const file = (): ProtoFile => (loaded ??= new ProtoFile('failover'));
 
 /** The gRPC definition of the failover API. */
 export function failoverService(): grpc.ServiceDefinition {

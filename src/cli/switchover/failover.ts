@@ -49,7 +49,7 @@ export async function runFailover(
     log.info(events.clientConnecting, { endpoint });
     return nodeApi(endpoint, identity);
   });
-  compileMessages();
+  if (!config['dry-run']) compileMessages();
   const [job, attempt] = env[ATTEMPT_VARIABLE]?.split(' ') ?? [];
   const id = attempt === undefined ? randomUUID() : idInAttempt(attempt, randomUUID().slice(0, 8));
   const ofCaller = await callerFindings(config, apis, signal);

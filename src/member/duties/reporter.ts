@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { Job } from '../../domain/backup/backup.js';
 import type { MemberReport } from '../../domain/cluster/coordination.js';
 import { NEWEST_FORMAT } from '../../domain/formats.js';
@@ -32,6 +33,7 @@ export class Reporter {
   readonly #options: ReporterOptions;
   /** The latest state reported by the control loop, which manages the local PostgreSQL. */
   #lastReport: MemberReport | undefined;
+  #published: MemberReport | undefined;
   /** How much WAL this member had when it last lost contact with the primary. */
   #position = 0n;
   #missesPrimary = false;
@@ -118,7 +120,7 @@ export class Reporter {
     const isPrimary = shared.trusted?.primary === member;
     const { state, unfit } = this.#lastReport;
     const lost = state === 'primary' ? loss() : undefined;
-    registration.set({
+    const report: MemberReport = {
       ...this.#lastReport,
       ...(lost && { state: lost, primaryOf: 0 }),
       unfit: unfit ?? (state === 'standby' ? disk.fault : undefined),
@@ -131,7 +133,11 @@ export class Reporter {
       ...this.#limits,
       ...(this.#rehearsal && { rehearsal: this.#rehearsal }),
       ...(this.#job && { job: this.#job }),
-    });
+    };
+    // Each change in etcd leads here, and comparing a report costs far less than encoding it.
+    if (isDeepStrictEqual(report, this.#published)) return;
+    registration.set(report);
+    this.#published = report;
   }
 
   /**

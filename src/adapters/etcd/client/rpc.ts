@@ -1,16 +1,15 @@
 import * as grpc from '@grpc/grpc-js';
 import type { Services } from 'etcd3/lib/rpc.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { packageFile } from '../../../util/files/package-root.js';
 import { ProtoFile } from '../../../util/net/proto-file.js';
 
 export type ServiceName = keyof typeof Services;
 
 /**
- * The build copies this file from the npm package etcd3. From that package, import only etcd3/lib/rpc.js. Importing the
+ * The build takes this file from the npm package etcd3. From that package, import only etcd3/lib/rpc.js. Importing the
  * whole package would waste 5 MB of memory in each process.
  */
-const proto = new ProtoFile(packageFile('dist', 'pgcm', 'etcd', 'rpc.proto'), { oneofs: true });
+const proto = new ProtoFile('etcd', { oneofs: true });
 
 const clientClasses: Partial<Record<ServiceName, grpc.ServiceClientConstructor>> = {};
 

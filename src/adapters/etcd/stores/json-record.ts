@@ -63,14 +63,23 @@ function describeIssues({ issues }: z.ZodError): string {
  * revisions, kinds) are rejected if they are invalid.
  */
 
+// Each step of a chain builds another schema, and every command builds hundreds of fields. So they share their first steps.
+const texts = new Map<number, z.ZodString>();
+const anyDuration = z.number().overwrite((value) => Math.max(0, Math.round(value * 1_000) / 1_000));
+const anyCount = z.number().int().min(0).max(Number.MAX_SAFE_INTEGER);
+const anyFlag = z.boolean();
+const anyDate = z.iso.datetime({ offset: true });
+const anyDecimal = z.string().regex(/^(?:0|[1-9]\d{0,19})$/);
+
 /**
  * Human-readable text, truncated to `max` characters. Line breaks and control characters are replaced with spaces, so
  * the text is safe to print on a terminal.
  */
 export function text(max: number, description: string): z.ZodString {
-  return z
-    .string()
-    .overwrite((value) => shorten(changeText?.(value, max) ?? value, max))
+  return texts
+    .getOrInsertComputed(max, () =>
+      z.string().overwrite((value) => shorten(changeText?.(value, max) ?? value, max)),
+    )
     .meta({ description });
 }
 
@@ -104,8 +113,10 @@ export function shorten(value: string, max: number): string {
  */
 export const ID = /^[A-Za-z0-9][A-Za-z0-9._:@-]{0,127}$/;
 
+const anyId = z.string().regex(ID);
+
 export function id(description: string): z.ZodString {
-  return z.string().regex(ID).meta({ description });
+  return anyId.meta({ description });
 }
 
 export function list<T extends z.ZodType>(
@@ -121,18 +132,15 @@ export function list<T extends z.ZodType>(
 
 /** Milliseconds, with at most three decimals. */
 export function duration(description: string): z.ZodNumber {
-  return z
-    .number()
-    .overwrite((value) => Math.max(0, Math.round(value * 1_000) / 1_000))
-    .meta({ description });
+  return anyDuration.meta({ description });
 }
 
 export function count(description: string): z.ZodNumber {
-  return z.number().int().min(0).max(Number.MAX_SAFE_INTEGER).meta({ description });
+  return anyCount.meta({ description });
 }
 
 export function flag(description: string): z.ZodBoolean {
-  return z.boolean().meta({ description });
+  return anyFlag.meta({ description });
 }
 
 export function choice<const T extends readonly string[]>(
@@ -156,15 +164,12 @@ export function openChoice<const T extends readonly string[]>(
 
 /** An RFC 3339 timestamp, for display only. pgcm never calculates with it, because clocks can jump. */
 export function date(description: string): z.ZodISODateTime {
-  return z.iso.datetime({ offset: true }).meta({ description });
+  return anyDate.meta({ description });
 }
 
 /** A 64-bit integer as text, because JSON parsers round numbers above 2^53. */
 export function decimal(description: string): z.ZodString {
-  return z
-    .string()
-    .regex(/^(?:0|[1-9]\d{0,19})$/)
-    .meta({ description });
+  return anyDecimal.meta({ description });
 }
 
 export function revision(description: string): z.ZodType<Revision, string> {
@@ -189,7 +194,7 @@ export class RecordReader<T> {
   readonly #record: JsonRecord<T>;
   readonly #prefix: string;
   readonly #idOf: (value: T) => string | undefined;
-  #parsed = new Map<string, { readonly revision: Revision; readonly parsed: Parsed<T> }>();
+  #parsed = new Map<string, { readonly value: Buffer; readonly parsed: Parsed<T> }>();
 
   /**
    * @param idOf returns a record's id. A record is rejected unless its etcd key is `prefix` followed by this id. If
@@ -213,8 +218,8 @@ export class RecordReader<T> {
     const problems: string[] = [];
     for (const kv of kvs.filter(({ key }) => key.startsWith(this.#prefix))) {
       const known = before.get(kv.key);
-      const parsed = known?.revision === kv.modRevision ? known.parsed : this.#parse(kv);
-      this.#parsed.set(kv.key, { revision: kv.modRevision, parsed });
+      const parsed = known?.value.equals(kv.value) === true ? known.parsed : this.#parse(kv);
+      this.#parsed.set(kv.key, { value: kv.value, parsed });
       if ('value' in parsed) values.push(parsed.value);
       else problems.push(parsed.problem);
     }

@@ -110,18 +110,26 @@ export function checkServer(
   });
 }
 
-/** The errors that rule out a restart of a PostgreSQL that pgcm runs. None if the role may not read the files. */
-export async function errorsAtStart(connection: Connection): Promise<readonly ConfigError[]> {
+export interface NextStart {
+  /** The errors that rule out a restart. */
+  readonly errors: readonly ConfigError[];
+  /** The settings in the files. Undefined if these have errors. */
+  readonly values?: FileSettings['values'];
+}
+
+/** What the files say about the next start of a PostgreSQL that pgcm runs. Nothing if the role may not read them. */
+export async function nextStart(connection: Connection): Promise<NextStart> {
   try {
     const [state = {}] = await connection.query(STATE);
     const files = await readFileSettings(connection);
-    return [
+    const errors = [
       ...files.errors,
       ...(await startErrors(connection, files, textOf(state['data']))),
       ...(await hbaErrors(connection, textOf(state['hba']))),
     ];
+    return files.errors.length === 0 ? { errors, values: files.values } : { errors };
   } catch (error) {
-    if (sqlState(error) === INSUFFICIENT_PRIVILEGE) return [];
+    if (sqlState(error) === INSUFFICIENT_PRIVILEGE) return { errors: [] };
     throw error;
   }
 }

@@ -8,7 +8,15 @@ import { removeTree } from '../../../util/files/folders.js';
 import { CodeWatch, runsReplacedCode } from '../../../util/files/mapped-files.js';
 import type { ServerOptions } from '../options.js';
 import { findPostmaster, variableOf } from './processes.js';
-import { completeCopy, copyFor, makeCopy, programIn, renewCopy, type ProgramCopy } from './program-copy.js';
+import {
+  completeCopy,
+  copyFor,
+  isOutdated,
+  makeCopy,
+  programIn,
+  renewCopy,
+  type ProgramCopy,
+} from './program-copy.js';
 import { programOf } from './programs.js';
 import { GLIBC_VARIABLE, installedGlibc } from '../data/collations.js';
 
@@ -51,7 +59,7 @@ export async function copyAhead(options: ServerOptions, version: number, signal:
 /** Whether the running PostgreSQL still has the installed code, and whether an update can harm it. */
 export async function programState(
   options: ServerOptions,
-  isOutdated: (copy: ProgramCopy, pid: number) => Promise<boolean>,
+  compare: Comparison,
   isReplaced = runsReplacedCode,
 ): Promise<ProgramState> {
   const pid = (await findPostmaster(options.dataDirectory))?.pid;
@@ -60,25 +68,37 @@ export async function programState(
   const program = await programOf(options, 'postgres').catch(() => undefined);
   const copy = program === undefined ? undefined : await copyFor(program, options.stateDirectory);
   const isCopy = copy !== undefined && running === programIn(copy);
-  const isOld = (isCopy && (await isOutdated(copy, pid))) || (await isReplaced(pid));
+  const isOld = (isCopy && (await compare(copy, pid))) || (await isReplaced(pid));
   const old = isOld ? ({ isOldProgram: true } as const) : {};
   if (running.endsWith(' (deleted)')) return { ...old, exposure: 'mixed' };
   if (isCopy || copy === undefined) return old;
   return { ...old, exposure: (await variableOf(pid, NO_COPY)) === undefined ? 'exposed' : 'uncopied' };
 }
 
+type Comparison = (copy: ProgramCopy, pid: number) => Promise<boolean>;
+
+/** The watch's last comparison of a copy with its original. One takes thousands of system calls. */
+let known = { stamp: '', isOld: false };
+
+/** An installation changes one of these folders, so a member need not look at each file. */
+async function stampOf({ original, folder }: ProgramCopy, pid: number): Promise<string> {
+  const folders = await Promise.all(['bin', 'lib'].map((name) => stat(join(original, name))));
+  return [folder, pid, ...folders.map(({ ctimeMs }) => ctimeMs)].join(' ');
+}
+
+/** Like `isOutdated`, but takes the watch's result if nothing has been installed since. */
+export const isOutdatedNow: Comparison = async (copy, pid) =>
+  (await stampOf(copy, pid)) === known.stamp ? known.isOld : isOutdated(copy);
+
 /** Looks regularly, and gives the running server the extensions that were installed since its start. */
 export function programWatch(options: ServerOptions): (signal: AbortSignal) => Promise<ProgramState> {
   const code = new CodeWatch();
-  let known = { stamp: '', isOld: false };
   return (signal) => {
-    const isOutdated = async (copy: ProgramCopy, pid: number): Promise<boolean> => {
-      // An installation changes one of these folders, so an idle member need not look at each file.
-      const folders = await Promise.all(['bin', 'lib'].map((name) => stat(join(copy.original, name))));
-      const stamp = [pid, ...folders.map(({ ctimeMs }) => ctimeMs)].join(' ');
+    const compare: Comparison = async (copy, pid) => {
+      const stamp = await stampOf(copy, pid);
       if (stamp !== known.stamp) known = { stamp, isOld: await completeCopy(copy, signal) };
       return known.isOld;
     };
-    return programState(options, isOutdated, (pid) => code.isReplaced(pid));
+    return programState(options, compare, (pid) => code.isReplaced(pid));
   };
 }

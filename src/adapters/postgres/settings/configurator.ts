@@ -9,7 +9,7 @@ import type {
   Values,
 } from '../../../domain/operations/spec.js';
 import { editable } from '../../../util/files/editable-text.js';
-import { errorsAtStart } from '../checkup/server-checkup.js';
+import { nextStart, type NextStart } from '../checkup/server-checkup.js';
 import { textOf, withConnection, queryOnce, type Row } from '../client/connection.js';
 import { withOwnArchive } from '../archive/backup-archive.js';
 import { SESSIONS, UNITS, warningsAbout } from './check-effects.js';
@@ -38,8 +38,8 @@ import {
   writeSettingsFile,
 } from './spec-files.js';
 import { configuredValue } from '../process/start-settings.js';
-import { isOutdated } from '../process/program-copy.js';
-import { programState } from '../process/program-watch.js';
+import { RoundLogin } from '../client/round-login.js';
+import { isOutdatedNow, programState } from '../process/program-watch.js';
 import { conflictsWithData, DATA_SETTINGS, holdingsOf } from '../checkup/data-needs.js';
 import { OWN_ON } from '../slots/slot-settings.js';
 import { HOST_ROLE, PROXY_ROLE, withHostRoles } from '../../../domain/cluster/host-logins.js';
@@ -105,13 +105,11 @@ export class PostgresConfigurator implements Configurator {
     const ofData = changed.filter((name) => DATA_SETTINGS.includes(name));
     await this.#checkData(await checkSettings(options, wanted.settings, signal, ofData), signal);
     const rules = await this.#checkRules(wanted.hba, addresses, signal);
-    const { stdout } = await run(options, ['postgres', '--describe-config'], signal);
+    const [{ stdout }, [units = [], sessions = [], known = []]] = await Promise.all([
+      run(options, ['postgres', '--describe-config'], signal),
+      this.#rowsOf([UNITS, SESSIONS, KNOWN_NAMES], signal),
+    ]);
     const atStart = stdout.split('\n').map((line) => line.toLowerCase().split('\t'));
-    const [units = [], sessions = [], known = []] = await Promise.all(
-      [UNITS, SESSIONS, KNOWN_NAMES].map((sql) =>
-        queryOnce(this.#options.local, sql, signal).catch(() => []),
-      ),
-    );
     const values = Object.fromEntries(
       Object.entries(wanted.settings).filter(([name]) => changed.includes(name)),
     );
@@ -123,7 +121,18 @@ export class PostgresConfigurator implements Configurator {
     };
   }
 
+  /** The result of each query, in one login. None if PostgreSQL does not answer. */
+  #rowsOf(queries: readonly string[], signal: AbortSignal): Promise<readonly (readonly Row[])[]> {
+    const { local } = this.#options;
+    return withConnection(local, local.timeout, signal, async (connection) => {
+      const results: (readonly Row[])[] = [];
+      for (const sql of queries) results.push(await connection.query(sql).catch(() => []));
+      return results;
+    }).catch(() => []);
+  }
+
   async #checkData(changed: Values, signal: AbortSignal): Promise<void> {
+    if (Object.keys(changed).length === 0) return;
     const { local } = this.#options;
     // The change may be the cure for a PostgreSQL that does not start.
     const holdings = await withConnection(local, local.timeout, signal, holdingsOf).catch(() => undefined);
@@ -204,23 +213,32 @@ export class PostgresConfigurator implements Configurator {
 
   async facts(signal: AbortSignal): Promise<RestartFacts> {
     const limits = LIMIT_NAMES.map(quoteText).join(', ');
-    const rows = await queryOnce(
-      this.#options.local,
-      `SELECT lower(name) AS name, setting, name IN (${limits}) AS is_limit FROM pg_settings
-       WHERE name IN (${limits}) OR (pending_restart AND source <> 'command line') ORDER BY 1`,
-      signal,
-    );
+    const { local } = this.#options;
+    const login = new RoundLogin(local);
+    const ask = async (): Promise<[readonly Row[], NextStart]> => [
+      await login.step(signal, (connection) =>
+        connection.query(
+          `SELECT lower(name) AS name, setting, boot_val, name IN (${limits}) AS is_limit FROM pg_settings
+           WHERE name IN (${limits}) OR (pending_restart AND source <> 'command line') ORDER BY 1`,
+        ),
+      ),
+      await login.step(signal, nextStart),
+    ];
+    const [[rows, { errors, values }], { isOldProgram, exposure }] = await Promise.all([
+      ask().finally(() => login.close()),
+      programState(this.#options, isOutdatedNow),
+    ]);
     const [pending, lowered] = [[] as string[], [] as string[]];
     for (const row of rows) {
       const name = textOf(row['name']);
-      // pgcm may have raised a limit on the command line, so only the files show what is wanted.
-      const wanted =
-        row['is_limit'] === true ? Number(await configuredValue(this.#options, name, signal)) : Infinity;
+      const wanted = row['is_limit'] === true ? await this.#wantedLimit(row, values, signal) : Infinity;
       if (wanted > Number(row['setting']) || row['is_limit'] !== true) pending.push(name);
       else if (wanted < Number(row['setting'])) lowered.push(name);
     }
-    const { isOldProgram, exposure } = await programState(this.#options, isOutdated);
-    const obstacle = await this.#obstacle(signal);
+    const [first] = errors;
+    const obstacle =
+      first &&
+      `${first.file || 'the configuration'}${first.line > 0 ? `, line ${first.line}` : ''}: ${first.message}`;
     return {
       pending,
       lowered,
@@ -229,13 +247,14 @@ export class PostgresConfigurator implements Configurator {
     };
   }
 
-  async #obstacle(signal: AbortSignal): Promise<string | undefined> {
-    const { local } = this.#options;
-    const [first] = await withConnection(local, local.timeout, signal, errorsAtStart);
-    return (
-      first &&
-      `${first.file || 'the configuration'}${first.line > 0 ? `, line ${first.line}` : ''}: ${first.message}`
-    );
+  /**
+   * pgcm may have raised a limit on the command line, so only the files show what is wanted. To interpret them takes a
+   * process, unless they have the very text of the present value.
+   */
+  async #wantedLimit(row: Row, inFiles: NextStart['values'], signal: AbortSignal): Promise<number> {
+    const [name, now] = [textOf(row['name']), textOf(row['setting'])];
+    const isSame = inFiles !== undefined && (inFiles.get(name)?.value ?? row['boot_val']) === now;
+    return Number(isSame ? now : await configuredValue(this.#options, name, signal));
   }
 
   async #findHbaFile(signal: AbortSignal): Promise<string> {

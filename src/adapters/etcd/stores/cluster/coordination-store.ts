@@ -62,24 +62,25 @@ export class EtcdCoordinationStore implements CoordinationStore {
   readonly #etcd: Etcd;
   readonly #options: CoordinationStoreOptions;
   readonly #log: Log;
+  readonly #read: ReturnType<typeof coordinationReader>;
 
   constructor(etcd: Etcd, options: CoordinationStoreOptions, log: Log) {
     this.#etcd = etcd;
     this.#options = options;
     this.#log = log;
+    this.#read = coordinationReader(log);
   }
 
   async read(signal: AbortSignal): Promise<Coordination> {
     const range = { prefix: keys.coordination };
     const { kvs } = await this.#etcd.read(range, signal, this.#options.getTimeout);
-    return coordinationIn(kvs, this.#log);
+    return this.#read(kvs);
   }
 
   async follow(onCoordination: (coordination: Coordination) => void, signal: AbortSignal): Promise<void> {
-    const read = coordinationReader(this.#log);
     const options = { ...this.#options, range: { prefix: keys.coordination }, log: this.#log };
     const onState = ({ kvs }: Followed): void => {
-      onCoordination(read(kvs));
+      onCoordination(this.#read(kvs));
       this.#options.onKeys?.(kvs);
     };
     await follow(this.#etcd, options, onState, signal);

@@ -20,6 +20,7 @@ import { switchoverReport } from '../../src/adapters/etcd/stores/switchover/hist
 import { enrolment, removal } from '../../src/adapters/etcd/stores/hosts/host-store.js';
 import { hostLogin } from '../../src/adapters/etcd/stores/hosts/login-store.js';
 import { lockHolder } from '../../src/adapters/etcd/stores/switchover/lock-key.js';
+import { clientsRequest } from '../../src/adapters/etcd/stores/cluster/client-requests.js';
 import { nodeState } from '../../src/adapters/etcd/stores/cluster/node-registration.js';
 import {
   clusterSpec,
@@ -317,6 +318,13 @@ export const allRecords: readonly RecordEntry[] = [
       'Each `pgcm supervise` that runs beside PostgreSQL writes this key, with a lease of 10 seconds. The key is for other programs: ' +
       'pgcm does not read it, and works without it if its etcd role has no permission for the key.',
     record: nodeState,
+  },
+  {
+    title: 'A request for the clients',
+    where: '/pgcm/cluster/client-requests/ID',
+    about:
+      'For each look of `pgcm clients`, one member writes this key, with a lease of 5 seconds. The answers do not go through etcd.',
+    record: clientsRequest,
   },
   {
     title: 'Who may be promoted',

@@ -104,6 +104,7 @@ export const events = {
   connectionsRenewal: 'connections.renewal',
   pauseRetry: 'pause.retry',
   blockersTerminate: 'blockers.terminate',
+  clientsError: 'clients.error',
   historyError: 'history.error',
 
   entitlementHeld: 'entitlement.held',

@@ -68,8 +68,8 @@ export interface LockHolder {
   readonly id: string;
   readonly host: string;
   readonly pid: number;
-  /** Who has asked for the switchover. Only its report stores this. */
-  readonly by?: string;
+  /** Who has asked for the switchover. */
+  readonly by?: string | undefined;
   /** An RFC 3339 timestamp, used only for display. */
   readonly since: string;
   readonly isCancelled?: boolean | undefined;

@@ -22,7 +22,7 @@ export interface Shape {
  */
 export async function operatedCluster(
   lines = '',
-  more: (address: string) => object = () => ({}),
+  more: (address: string) => object | Promise<object> = () => ({}),
   { version, members = 3 }: Shape = {},
 ): Promise<OperatedCluster> {
   const cluster = await NativeCluster.prepare();
@@ -34,7 +34,7 @@ export async function operatedCluster(
       'failover-api-endpoints': numbers.map((one) => `${cluster.addressOf(one)}:8080`),
       // Other test files share the processors.
       'health-check-timeout': '20s',
-      ...more(cluster.addressOf(number)),
+      ...(await more(cluster.addressOf(number))),
     };
     cluster.addAs((place) => new NativeMember({ ...place, settings, version }), `pg0${number + 1}`);
   }

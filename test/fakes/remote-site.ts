@@ -1,5 +1,6 @@
 import { Patroni } from '../../src/managers/patroni/patroni.js';
 import { PgcmError } from '../../src/domain/errors.js';
+import type { ObservationService } from '../../src/domain/observation/api.js';
 import type { NodeApi, NodeService } from '../../src/domain/cluster/node-api.js';
 import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
 import { remoteDaemon, type RemoteDaemon } from '../../src/daemons/supervise/remote-daemon.js';
@@ -115,6 +116,7 @@ function apiOf(endpoint: string, node: Partial<NodeService>, dead: AbortSignal):
       | 'prepareMove'
       | 'forecastMove'
       | 'mappedBuffers'
+      | keyof ObservationService
     >,
   >(
     method: M,

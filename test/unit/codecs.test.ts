@@ -166,15 +166,16 @@ describe('a gRPC call arrives with all of its fields, and so does its answer', (
     const name = rpc.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
     it(rpc, async (t) => {
       const { parameters, result } = types.method(service, name);
-      const sent = parameters.filter(([parameter]) => parameter !== 'signal');
+      // The server itself finds out who calls.
+      const sent = parameters.filter(([parameter]) => parameter !== 'signal' && parameter !== 'caller');
       let answer: unknown;
       let received: unknown[] = [];
       const handle = (...given: unknown[]): Promise<unknown> => {
         received = given.slice(0, sent.length);
         return Promise.resolve(answer);
       };
-      const served = await serve({ [name]: handle }, `unix:${join(folder, rpc)}`);
-      const api = nodeApi(served.endpoint);
+      const served = await serve({ [name]: handle }, `unix:${join(folder, rpc)}`, { token: 'a token' });
+      const api = nodeApi(served.endpoint, { token: 'a token' });
       t.after(() => (api.close(), served.stop()));
       await forAll(20, async (draw) => {
         answer = made(name, result, draw);

@@ -20,7 +20,7 @@ export const etcdRights = {
   proxy: {
     readwrite: ['proxies'],
     write: ['proxiesSeen'],
-    read: ['route', 'topology', 'request', 'entitlement'],
+    read: ['route', 'topology', 'request', 'entitlement', 'clientRequests'],
   },
   failover: {
     readwrite: ['lock', 'request', 'history', 'journal'],

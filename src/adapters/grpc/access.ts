@@ -43,6 +43,8 @@ export type CallerCredentials = Pick<
   'metadata' | 'getPeer' | 'getAuthContext'
 >;
 
+const ANYBODY = 'anybody';
+
 /** The answers to these calls keep a host that was declared lost from electing a primary. */
 const FOR_REMOVED_HOSTS: readonly string[] = ['recovery', 'record_seen'];
 
@@ -63,7 +65,7 @@ export async function callerOf(
 ): Promise<ApiCaller> {
   const host = hostOf(call.getPeer());
   if (token !== undefined) checkToken(call.metadata, token, host);
-  if (tls === undefined) return { name: token === undefined ? 'anybody' : 'token', may: 'everything' };
+  if (tls === undefined) return { name: token === undefined ? ANYBODY : 'token', may: 'everything' };
 
   const certificate = call.getAuthContext().sslPeerCertificate;
   if (certificate === undefined) {
@@ -96,6 +98,15 @@ export function requireOperator({ name, may }: ApiCaller, rpc: string): void {
   throw new PgcmError(
     'forbidden',
     `the certificate ${quote(name)} does not allow the call ${rpc}: add this name to api-operators on ${hostname()}`,
+  );
+}
+
+/** @throws PgcmError `unauthenticated` if the API has neither a token nor certificates, so that any local user may call */
+export function requireIdentity({ name }: ApiCaller, rpc: string): void {
+  if (name !== ANYBODY) return;
+  throw new PgcmError(
+    'unauthenticated',
+    `the call ${rpc} needs a protected API: set api-token-file or api-tls-* on ${hostname()}`,
   );
 }
 

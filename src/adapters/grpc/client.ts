@@ -1,5 +1,4 @@
 import * as grpc from '@grpc/grpc-js';
-import type { z } from 'zod';
 import { parseAddress, type Address } from '../../domain/address.js';
 import type { NodeApi, PauseOrder, WithLimit } from '../../domain/cluster/node-api.js';
 import type { Limit, Milliseconds } from '../../domain/time.js';
@@ -33,6 +32,7 @@ import {
 } from './messages.js';
 import { cacheBatches } from './cache-batches.js';
 import { timeoutMetadata } from './caller-timeout.js';
+import { observationCalls, type ApiCall } from './observation.js';
 import { failoverService } from './proto.js';
 import { fromServiceError } from './status.js';
 import { setToken } from './access.js';
@@ -58,14 +58,6 @@ const CHANNEL_OPTIONS = {
   'grpc.use_local_subchannel_pool': 1,
 } as const;
 
-type Call = <S extends z.ZodType>(
-  rpc: string,
-  request: object,
-  schema: S,
-  timeout: Limit,
-  signal: AbortSignal,
-) => Promise<z.output<S>>;
-
 /** How a client proves who it is. */
 export interface ClientIdentity {
   readonly tls?: Pem | undefined;
@@ -88,7 +80,7 @@ export function nodeApi(endpoint: string, { tls, token }: ClientIdentity = {}): 
   const service = failoverService();
   // Without a member, the calls are about the one on the endpoint's own host.
   const apiFor = (member: string | undefined): NodeApi => {
-    const call: Call = async (rpc, request, schema, timeout, signal) => {
+    const call: ApiCall = async (rpc, request, schema, timeout, signal) => {
       const what = member === undefined ? `${rpc} on ${endpoint}` : `${rpc} for ${member} on ${endpoint}`;
       const metadata = timeoutMetadata(spanOf(timeout));
       if (token !== undefined) setToken(metadata, token);
@@ -104,8 +96,9 @@ export function nodeApi(endpoint: string, { tls, token }: ClientIdentity = {}): 
   return apiFor(undefined);
 }
 
-function callsWith(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close'> {
+function callsWith(call: ApiCall): Omit<NodeApi, 'endpoint' | 'on' | 'close'> {
   return {
+    ...observationCalls(call),
     async healthCheck(timeout, signal) {
       const health = await call('health_check', {}, healthCheckResponse, timeout, signal);
       return {

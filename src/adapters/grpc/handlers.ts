@@ -7,7 +7,7 @@ import type { Log } from '../../domain/log.js';
 import type { Mandate } from '../../domain/cluster/mandate.js';
 import type { NodeHealth, NodeService, PauseOrder, RejoinOutcome } from '../../domain/cluster/node-api.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { requireOperator, type ApiCaller } from './access.js';
+import { requireIdentity, requireOperator, type ApiCaller } from './access.js';
 import { rehearseRequest, rehearseResponse, unloggedTablesResponse } from './checkup.js';
 import { optionalInt64Text } from './fields.js';
 import { forecastRequest, forecastResponse, inspectResponse } from './inspection.js';
@@ -32,6 +32,14 @@ import {
   unmigrateRequest,
   upgradeFileRequest,
 } from './messages.js';
+import {
+  backendsResponse,
+  collectRequest,
+  collectResponse,
+  deliverRequest,
+  logsRequest,
+  logsResponse,
+} from './observation.js';
 import { withinCallerTimeout } from './caller-timeout.js';
 import { shownTo } from './statements.js';
 import { toServiceError } from './status.js';
@@ -77,8 +85,8 @@ interface Context {
 }
 
 interface Rpc<S extends z.ZodType = z.ZodType> {
-  /** A read-only caller may only `read`. The log says who has made each successful `change`. */
-  readonly kind: 'read' | 'restricted' | 'change';
+  /** A read-only caller may only `read`. What is `private` also needs a protected API. The log says who has made each successful `change`. */
+  readonly kind: 'read' | 'restricted' | 'private' | 'change';
   readonly schema: S;
   answer(node: Required<NodeService>, request: z.output<S>, context: Context): Promise<unknown>;
 }
@@ -110,6 +118,21 @@ const RPCS: Readonly<Record<string, Rpc>> = {
   recovery: rpc('read', recoveryMessage, async (node, { notice }) => ({
     notice: await node.recovery(notice),
   })),
+
+  deliver_clients: rpc('read', deliverRequest, async (node, part, { caller }) => {
+    await node.deliverClients(part, caller.name);
+    return {};
+  }),
+
+  list_backends: rpc('private', anyMessage, async (node, _request, { signal }) =>
+    backendsResponse.encode(await node.listBackends(signal)),
+  ),
+  collect_clients: rpc('private', collectRequest, async (node, order, { signal }) =>
+    collectResponse.encode({ proxies: await node.collectClients(order, signal) }),
+  ),
+  read_logs: rpc('private', logsRequest, async (node, span, { signal }) =>
+    logsResponse.encode(await node.readLogs(span, signal)),
+  ),
 
   // The numbers could be those of any process.
   mapped_buffers: rpc('restricted', mappedBuffersRequest, (node, { pids }) => node.mappedBuffers(pids)),
@@ -249,6 +272,7 @@ function handler(
         end = begin(call);
         const request = requestIn(served.schema, call.request, name);
         if (served.kind !== 'read') requireOperator(caller, name);
+        if (served.kind === 'private') requireIdentity(caller, name);
         const inTime: Context['inTime'] = (work) => withinCallerTimeout(call, gone.signal, work);
         const response = await served.answer(serviceFor(node, call), request, {
           caller,

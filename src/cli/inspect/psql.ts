@@ -50,7 +50,8 @@ export const run: Command<'psql'> = async ({ config, words = [], signal }) => {
   // After a switchover, psql's own reconnect must not end on a standby.
   const onPrimary = { ...environment, PGTARGETSESSIONATTRS: 'primary' };
   if (!(await canEnter(asOwner, signal))) process.chdir('/');
-  return process.execve?.('/usr/bin/env', [...psql, ...words], onPrimary) ?? 2;
+  process.execve?.('/usr/bin/env', [...psql, ...words], onPrimary);
+  throw new PgcmError('unsupported', 'this system cannot replace pgcm with psql');
 };
 
 function needsRoot(): never {

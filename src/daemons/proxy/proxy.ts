@@ -21,6 +21,7 @@ import { Vitals } from '../../util/tasks/vitals.js';
 import { SocketCutter } from '../../util/net/socket-cutter.js';
 import type { Command } from '../../cli/context.js';
 import { certificates, isOwnEtcd, openEtcd, postgresTls, runDaemon } from '../parts.js';
+import { clientAnswers } from './client-answers.js';
 import { consoleUsersOf } from './console-users.js';
 import { detourFeed } from './detours.js';
 import { endpointsOf } from './endpoints.js';
@@ -87,6 +88,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
     const limit = withTimeout(new AbortController().signal, config['pgbouncer-timeout'].span);
     return openTemplate((await rereadConfig?.(limit)) ?? config, { abilities, readers: bouncers }, limit);
   });
+  const host = await keepHostName(config['member-name']);
   const { daemon, choosing, silence } = wireProxy(config, {
     etcd,
     vitals,
@@ -111,7 +113,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
     cut: cutter(config, log),
     holdMemory: holdFile(holdPath, () => bouncerConfig.follows, log),
     isRestarting: stop.isRestarting,
-    host: await keepHostName(config['member-name']),
+    host,
   });
   probe?.watch((address) => daemon.hold.onHangUp(address));
   const socket = apiServer(daemon.control, {
@@ -144,6 +146,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
         ...staged.services,
         abilities,
         choosing,
+        clientAnswers(config, host, etcd, log),
         recoveryWatch,
         ...servers,
         http,

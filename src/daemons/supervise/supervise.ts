@@ -15,6 +15,7 @@ import type { Deciders } from './daemon.js';
 import { localDoctor, remoteDoctor } from './doctor.js';
 import { remoteHttp, superviseHttp, type SuperviseHttp, type SuperviseHttpParts } from './http.js';
 import { nativeOptions } from './native.js';
+import { observation } from './observation.js';
 import { memberNotices, memberRecovery, type MemberRecovery } from './recovery.js';
 import { remoteDaemon, type RemoteDaemon } from './remote-daemon.js';
 import { webPage } from './web-page.js';
@@ -155,7 +156,12 @@ async function besidePostgres(opened: Opened): Promise<number> {
     const { answer, services = [] } = opened.recovery ?? {};
     const databases: NodeService['databases'] = async (...call) =>
       (await import('./databases.js')).answerDatabaseOrder({ config, etcd, log }, ...call);
-    const node = Object.assign(daemon.node, answer && { recovery: answer }, { databases });
+    const node = Object.assign(
+      daemon.node,
+      deciders.manager === undefined && observation(config, etcd, postgresOptions(config, toPostgres), log),
+      answer && { recovery: answer },
+      { databases },
+    );
     return await serve(
       opened,
       { node, services: [...daemon.services, ...services, registration] },

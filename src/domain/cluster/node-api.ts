@@ -4,6 +4,7 @@ import type { Address } from '../address.js';
 import type { Located } from './topology.js';
 import type { SeenRecord } from '../replication/entitlement.js';
 import type { NodeInspection } from '../checks/inspection.js';
+import type { ObservationApi, ObservationService } from '../observation/api.js';
 import type { Mandate } from './mandate.js';
 import type { Limit, Milliseconds } from '../time.js';
 import type { BundlePart } from '../operations/upgrade.js';
@@ -106,7 +107,7 @@ export type RejoinOutcome =
  * The failover API, which `pgcm supervise` serves. In each method, the parameter `mandate` says which switchover is
  * calling.
  */
-export interface NodeService {
+export interface NodeService extends Partial<ObservationService> {
   healthCheck(signal: AbortSignal): Promise<NodeHealth>;
   inspect(signal: AbortSignal): Promise<NodeInspection>;
   /** Lists the tables whose rows a switchover would lose. Connects to every database, so `inspect` does not do this. */
@@ -171,7 +172,7 @@ export interface NodeService {
  * A client for the failover API of one node. A call is cancelled when its signal is aborted, or after `timeout`. If the
  * node runs pgsql-cluster-manager (the predecessor of pgcm), all calls that exist only in pgcm fail with `unsupported`.
  */
-export interface NodeApi {
+export interface NodeApi extends Partial<ObservationApi> {
   /** host:port, for messages. */
   readonly endpoint: string;
   /** The expiry date of the node's TLS certificate. Undefined without TLS, or before the first answer. */

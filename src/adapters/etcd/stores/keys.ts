@@ -12,6 +12,8 @@ export const keys = {
   entitlement: '/pgcm/entitlement',
   /** Used only if pgcm itself runs PostgreSQL. */
   coordination: '/pgcm/cluster/',
+  /** Among the keys of the members, so that the application hosts of existing clusters may read them. */
+  clientRequests: '/pgcm/cluster/client-requests/',
   /** The history of failovers, repairs, operations and specs. Used only in a native cluster. */
   journal: '/pgcm/journal/',
   /** What `pgcm upkeep` finds on each host. Application hosts write here too. */

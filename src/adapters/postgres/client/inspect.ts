@@ -48,7 +48,7 @@ const STARTED = `COALESCE(xact_start, CASE WHEN state = 'idle in transaction (ab
  * A session of pgcm, or of the pg_rewind that it runs. Any client can choose this application_name. So the session must
  * also have pgcm's own role, or one that may replicate. (pg_basebackup is not a client backend.)
  */
-const IS_OWN = `application_name ~ '^pgcm( |$)' AND EXISTS (
+export const IS_OWN = `application_name ~ '^pgcm( |$)' AND EXISTS (
   SELECT FROM pg_roles r WHERE r.oid = usesysid AND (r.rolname = current_user OR r.rolreplication OR r.rolsuper))`;
 
 /** Clients with an open transaction, except pgcm itself. */

@@ -22,6 +22,7 @@ import { makeStandby, quoteText } from '../settings/settings.js';
 import { rememberNew, unfinishedWork } from './state-files.js';
 import { WHILE_ADVANCING } from '../../../util/exec.js';
 import { STALL_LIMIT } from '../../../util/time/advancing.js';
+import { LOG_LINE_PREFIX } from '../output/log-pieces.js';
 import { mayCreateData } from '../../../domain/permits/old-data.js';
 
 /** The first PostgreSQL major version with the role pg_checkpoint. */
@@ -100,6 +101,8 @@ max_replication_slots = 16
 # While a member is down, the other members keep WAL for it. This limit stops that WAL from filling their disks.
 # If the member comes back and needs WAL that has been removed, pgcm rebuilds the member from a new base backup.
 max_slot_wal_keep_size = 16GB
+# A client's lines name its role, its database and its application.
+log_line_prefix = '${LOG_LINE_PREFIX}'
 # pg_rewind needs some older WAL.
 wal_keep_size = 512MB
 # With these settings, members notice within seconds that another member is gone.

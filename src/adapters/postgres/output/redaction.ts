@@ -1,3 +1,5 @@
+import { piecesOf } from './log-pieces.js';
+
 /** Finds secrets and the data of applications in logs and configuration files, whichever release has written them. */
 
 export const HIDDEN = '[hidden]';
@@ -22,6 +24,8 @@ export const withoutSecrets = (text: string): string =>
   PATTERNS.reduce((rest, pattern) => rest.replace(pattern, `$1${HIDDEN}`), text);
 
 const SEVERITY = /^(.*?)(\p{Lu}{3,20}\d?) ?: {2}(.*)$/u;
+/** A line with an unknown severity, which is dropped with its details. */
+const UNCLEAR = 'UNCLEAR:  ';
 const OF_SERVER = /^(LOG|WARNING|ERROR|FATAL|PANIC|HINT|DETAIL)$/;
 const STATEMENT = /\b(statement|plan|(?:execute|parse|bind) [^:]*|process was running|parameters):.*/i;
 
@@ -32,7 +36,10 @@ const STATEMENT = /\b(statement|plan|(?:execute|parse|bind) [^:]*|process was ru
 export function withoutStatements(log: string): string {
   let severity = '';
   // A dot in a pattern would stop at these line breaks.
-  const lines = log
+  const lines = piecesOf(log)
+    .map(({ text, writer }) => (writer === 'unclear' ? UNCLEAR : text))
+    .concat(log.endsWith('\n') ? '' : [])
+    .join('\n')
     .replace(/[\r\u2028\u2029]/g, ' ')
     .split('\n')
     .flatMap((line) => {

@@ -1,4 +1,5 @@
 import { textOfLog } from '../../../util/text/postgres-texts.js';
+import { piecesOf } from '../output/log-pieces.js';
 
 /**
  * Finds in PostgreSQL's log why the server has ended. The result goes to etcd, so it never comes from a line that quotes
@@ -22,8 +23,12 @@ const LINE =
 const FOREIGN = /\p{Lu}{3,} ?: {2}/u;
 
 function entriesOf(text: string): readonly Entry[] {
-  // PostgreSQL begins each further line of a message with a tab.
-  const lines = text.split(/\n(?!\t)/).filter((whole) => /^(?!\t).*\S/.test(whole));
+  // Of a client's backend, only a PANIC concerns the server. No statement can raise one.
+  const pieces = piecesOf(text).filter(
+    ({ text: whole, writer, mayBeForged }) =>
+      !mayBeForged && (writer === 'server' || (writer === 'client' && LINE.exec(whole)?.[2] === 'PANIC')),
+  );
+  const lines = pieces.map((piece) => piece.text).filter((whole) => /^(?!\t).*\S/.test(whole));
   return lines.map((whole) => {
     const [line = ''] = whole.split('\n', 1);
     const [, prefix = '', severity = '', message = line] = LINE.exec(line) ?? [];

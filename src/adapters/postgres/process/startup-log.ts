@@ -2,6 +2,7 @@ import { open, readFile, stat } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
 import { quote } from '../../../domain/address.js';
 import { PgcmError } from '../../../domain/errors.js';
+import { beforeClients } from '../output/log-pieces.js';
 import { lastDeath, lastError, lastReceiverError } from './log-reasons.js';
 import type { ServerOptions } from '../options.js';
 
@@ -9,6 +10,9 @@ type LogPlace = Pick<ServerOptions, 'dataDirectory' | 'logFile'>;
 
 /** How many bytes to read from the end of a log file. This is enough for the last messages of PostgreSQL. */
 const TAIL_BYTES = 64 * 1024;
+
+/** Which of the new messages to read if there are more than that. */
+type Part = 'start' | 'end';
 
 /**
  * Reads the messages that PostgreSQL has logged since `begin()` was called. With logging_collector, PostgreSQL switches
@@ -36,7 +40,8 @@ export class StartupLog {
    * PostgreSQL from starting, as long as it can bind another address.
    */
   async lacksAddress(): Promise<boolean> {
-    return IN_USE.test(await this.text());
+    // The end of a long log could begin with a client's words.
+    return IN_USE.test(beforeClients(await this.text('start')));
   }
 
   /** Returns an error that explains why PostgreSQL exited. */
@@ -45,7 +50,7 @@ export class StartupLog {
     const text = await this.text();
     const reason = lastError(text);
     const what = `PostgreSQL of ${member} did not start in ${dataDirectory}`;
-    if (IN_USE.test(text)) return portInUse(this.#options);
+    if (await this.lacksAddress()) return portInUse(this.#options);
     const remedy = REMEDIES.find(({ pattern }) => pattern.test(reason))?.remedy(
       dataDirectory,
       local.socketDir,
@@ -56,8 +61,8 @@ export class StartupLog {
       : new PgcmError('refused', `${said}. ${remedy}. For details, read ${logFile}`);
   }
 
-  async text(): Promise<string> {
-    const texts = (await logFiles(this.#options)).map((path) => tail(path, this.#sizes.get(path) ?? 0));
+  async text(part: Part = 'end'): Promise<string> {
+    const texts = (await logFiles(this.#options)).map((path) => tail(path, this.#sizes.get(path) ?? 0, part));
     return (await Promise.all(texts)).join('\n');
   }
 }
@@ -114,13 +119,14 @@ export async function whyNoStream(place: LogPlace): Promise<string | undefined> 
   return lastReceiverError(await tail((await logFiles(place)).at(-1) ?? place.logFile, 0))?.slice(0, 400);
 }
 
-async function tail(path: string, since: number): Promise<string> {
+async function tail(path: string, since: number, part: Part = 'end'): Promise<string> {
   const file = await open(path, 'r').catch(() => undefined);
   if (file === undefined) return '';
   try {
     const { size } = await file.stat();
-    const from = Math.max(since > size ? 0 : since, size - TAIL_BYTES);
-    const { buffer, bytesRead } = await file.read(Buffer.alloc(size - from), 0, size - from, from);
+    const from = Math.max(since > size ? 0 : since, part === 'end' ? size - TAIL_BYTES : 0);
+    const length = Math.min(size - from, TAIL_BYTES);
+    const { buffer, bytesRead } = await file.read(Buffer.alloc(length), 0, length, from);
     return buffer.toString('utf8', 0, bytesRead);
   } finally {
     await file.close();

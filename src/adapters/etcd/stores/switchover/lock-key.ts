@@ -39,6 +39,7 @@ export const lockHolder = new StoredRecord<LockHolder>(
     id: id('The id of the switchover.'),
     host: text(256, 'The host on which the command runs.'),
     pid: count('The process id of the command.'),
+    by: text(200, 'Who asked for the switchover. Omitted by 0.6.0.').optional(),
     since: text(64, 'The time at which the command requested the lock (RFC 3339).'),
     is_cancelled: flag('Set by `pgcm cancel`. Otherwise omitted.').optional(),
     is_cleanup: flag('Set if the holder is `pgcm cleanup`. Otherwise omitted.').optional(),

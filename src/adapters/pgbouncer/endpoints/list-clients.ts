@@ -1,0 +1,51 @@
+import { describeError } from '../../../domain/errors.js';
+import { serverKey, type BouncerClient, type EndpointClients } from '../../../domain/observation/clients.js';
+import type { ConsoleClient, ConsoleRow } from '../console-connection.js';
+
+const textOf = (value: unknown): string => (typeof value === 'string' ? value : '');
+
+/** The clients of one PgBouncer, without those of its console. A failure is part of the result. */
+export async function listClients(
+  endpoint: string,
+  admin: Pick<ConsoleClient, 'ask'>,
+  adminDatabase: string,
+  signal: AbortSignal,
+): Promise<EndpointClients> {
+  try {
+    const clients = await admin.ask('SHOW CLIENTS', signal);
+    const rows = await admin.ask('SHOW SERVERS', signal);
+    const servers = new Map(
+      rows.map((row) => [
+        row['ptr'],
+        serverKey(Number(row['remote_pid']), Math.max(0, Number(row['local_port']))),
+      ]),
+    );
+    return {
+      endpoint,
+      clients: clients
+        .filter((row) => row['database'] !== adminDatabase && !textOf(row['state']).includes('cancel'))
+        .map((row) => clientIn(row, servers)),
+      servers: [...servers.values()],
+      error: '',
+    };
+  } catch (error) {
+    return { endpoint, clients: [], servers: [], error: describeError(error) };
+  }
+}
+
+function clientIn(row: ConsoleRow, servers: ReadonlyMap<unknown, string>): BouncerClient {
+  const isLocal = row['addr'] === 'unix';
+  return {
+    role: textOf(row['user']),
+    database: textOf(row['database']),
+    application: textOf(row['application_name']),
+    address: isLocal ? 'local' : textOf(row['addr']),
+    port: isLocal ? 0 : Number(row['port']),
+    tls: textOf(row['tls']) !== '',
+    waited: textOf(row['state']).startsWith('waiting')
+      ? Number(row['wait']) * 1_000 + Math.round(Number(row['wait_us']) / 1_000)
+      : undefined,
+    // The server connection may have been closed between the two commands.
+    server: textOf(row['link']) === '' ? undefined : (servers.get(row['link']) ?? ''),
+  };
+}

@@ -7,6 +7,7 @@ import type { ProxyState } from '../domain/cluster/switchover.js';
 import { LONG_WAIT, type PoolQueue } from '../domain/routing/pool-waits.js';
 import type { Milliseconds } from '../domain/time.js';
 import { checkupOf, primaryNode, valueOf, proxiesOf, type Facts } from './observe.js';
+import { commandForPool, fullPoolFindings } from './findings/pools.js';
 import { proxiedPids } from './findings/endpoints.js';
 
 /** A younger transaction is ordinary work. Ending it would not help. */
@@ -16,8 +17,8 @@ type On<T> = T & { readonly member: string };
 
 /** Clients that have waited long for a pool, and what occupies its connections. */
 export function poolWaitFindings(facts: Facts): readonly Finding[] {
-  return proxiesOf(facts).flatMap((proxy) =>
-    (proxy.slowQueues ?? []).flatMap((queue) => {
+  return proxiesOf(facts).flatMap((proxy) => {
+    const long = (proxy.slowQueues ?? []).flatMap((queue) => {
       const { servers, longestWait } = queue;
       const occupants = occupantsOf(queue, proxy, facts);
       const blocker = oldestBlocker(occupants, facts);
@@ -30,9 +31,12 @@ export function poolWaitFindings(facts: Facts): readonly Finding[] {
       if (blocker)
         return ofProxy(ofPools(`pool-locked-by-${blocker.kind}`, proxy.id, { ...waiting, blocker }));
       if (oldest) return ofProxy(ofPools('pool-occupied', proxy.id, { ...waiting, blocker: oldest }));
-      return ofProxy(ofPools('pool-exhausted', proxy.id, waiting));
-    }),
-  );
+      const full = proxy.strain?.full.find(({ endpoint }) => endpoint === queue.endpoint);
+      const command = full && commandForPool(facts, proxy, full);
+      return ofProxy(ofPools('pool-exhausted', proxy.id, { ...waiting, ...(command && { command }) }));
+    });
+    return long.length > 0 ? long : fullPoolFindings(facts, proxy);
+  });
 }
 
 /** The transactions that use the connections for which these clients wait, the oldest first. */

@@ -21,6 +21,8 @@ import type { RouteState, VerifiedRoute } from './routing/route-applier.js';
 import { WriteBudget } from './write-budget.js';
 import type { ProxyRehearsal } from '../domain/checks/rehearsal.js';
 import { proxyRounds } from '../util/tasks/rounds.js';
+import { byDatabase, type PoolSetup } from '../domain/routing/pool-state.js';
+import type { LoadWatch } from './pools/load-watch.js';
 import type { PoolQueue } from '../domain/routing/pool-waits.js';
 import type { WaitingClients } from '../util/tasks/waiting-clients.js';
 
@@ -46,6 +48,8 @@ export interface RegistrarOptions {
   readonly mostPooled?: readonly Latest<number | undefined>[];
   /** One for each endpoint. */
   readonly slowQueues?: readonly Latest<PoolQueue | undefined>[];
+  readonly pools?: Latest<PoolSetup> | undefined;
+  readonly loads?: readonly Pick<LoadWatch, 'strain' | 'databases'>[];
   readonly awaitsRoles?: Latest<boolean> | undefined;
   readonly loginsRevision?: Latest<number | undefined> | undefined;
   readonly shutOut?: Latest<readonly ShutOut[]> | undefined;
@@ -77,6 +81,7 @@ export class Registrar implements Service {
   readonly #packetRuleError = new Latest<string | undefined>(undefined);
   readonly #inspectNow = new WakeUp();
   #published: ProxyState | undefined;
+  #publishedAt: Milliseconds = -Infinity;
   /** Backends come and go all the time. Thousands of proxies must not write each change to etcd. */
   readonly #backendWrites = new WriteBudget(10, proxyRounds.inspection);
 
@@ -155,7 +160,12 @@ export class Registrar implements Service {
     } = this.#options;
     while (!signal.aborted) {
       const state = this.#state();
-      if (this.#published === undefined || !isSame(state, this.#published) || this.#hasNewBackends(state)) {
+      if (
+        this.#published === undefined ||
+        !isSame(state, this.#published) ||
+        this.#hasNewBackends(state) ||
+        this.#hasNewUse(state)
+      ) {
         await this.#publishWhenDue(state, signal);
         continue;
       }
@@ -168,9 +178,13 @@ export class Registrar implements Service {
           pauses.status,
           ...(this.#options.mostPooled ?? []),
           ...(this.#options.slowQueues ?? []),
-          ...[this.#options.shutOut, this.#options.awaitsRoles, this.#options.loginsRevision].filter(
-            (one) => one !== undefined,
-          ),
+          ...(this.#options.loads ?? []).flatMap(({ strain, databases }) => [strain, databases]),
+          ...[
+            this.#options.shutOut,
+            this.#options.awaitsRoles,
+            this.#options.loginsRevision,
+            this.#options.pools,
+          ].filter((one) => one !== undefined),
           hold,
           this.#inspections,
           this.#public,
@@ -182,6 +196,7 @@ export class Registrar implements Service {
           ),
         ],
         signal,
+        isDeepStrictEqual(state.databases, this.#published.databases) ? undefined : proxyRounds.pools,
       );
     }
   }
@@ -208,12 +223,19 @@ export class Registrar implements Service {
     // The report of the RESUME brings the number that was held back. These clients still wait for their logins.
     const clientsWaiting = Math.max(state.clientsWaiting, waitingClients.comeFirst ? mostWaiting : 0);
     this.#published = { ...state, clientsWaiting };
+    this.#publishedAt = monotonic();
     registration.set(this.#published);
   }
 
   #hasNewBackends({ backends, pause }: ProxyState): boolean {
     if (pause.kind === 'paused' || isDeepStrictEqual(backends, this.#published?.backends)) return false;
     return this.#backendWrites.take(monotonic());
+  }
+
+  #hasNewUse({ databases, pause }: ProxyState): boolean {
+    const before = this.#published?.databases;
+    if (pause.kind === 'paused' || isDeepStrictEqual(databases, before)) return false;
+    return monotonic() - this.#publishedAt >= proxyRounds.inspection;
   }
 
   /**
@@ -266,6 +288,8 @@ export class Registrar implements Service {
       ...(endpoints.length > 0 ? { endpoints: endpoints.map(({ value }) => value) } : {}),
       ...(pooled.length + sessions.length > 0 ? { backends: { pooled, sessions } } : {}),
       ...(slowQueues.length > 0 ? { slowQueues } : {}),
+      ...(this.#options.pools && { pools: this.#options.pools.value }),
+      ...loadOf(this.#options.loads ?? []),
       ...(pooledTools.length > 0 ? { pooledTools } : {}),
       ...(most.length > 0 ? { mostPooled: most.reduce((sum, one) => sum + one) } : {}),
       ...(this.#public.value.length > 0 ? { publicAddresses: this.#public.value } : {}),
@@ -295,6 +319,16 @@ function sorted(pids: Latest<readonly number[]> | undefined): readonly number[] 
   return pids?.value.toSorted((one, other) => one - other) ?? [];
 }
 
+function loadOf(loads: Required<RegistrarOptions>['loads']): Pick<ProxyState, 'strain' | 'databases'> {
+  const full = loads.flatMap(({ strain }) => strain.value.full);
+  const saturated = loads.flatMap(({ strain }) => strain.value.saturated);
+  const databases = byDatabase(loads.flatMap((one) => one.databases.value));
+  return {
+    ...(full.length + saturated.length > 0 && { strain: { full, saturated } }),
+    ...(databases.length > 0 && { databases }),
+  };
+}
+
 function troubleOf(state: RouteState): Pick<ProxyState, 'error' | 'errorCode'> {
   if (state.kind !== 'failing') return { error: '' };
   return {
@@ -305,13 +339,14 @@ function troubleOf(state: RouteState): Pick<ProxyState, 'error' | 'errorCode'> {
 
 /**
  * Compares two states. The number of waiting clients changes all the time, so only a change from zero or to zero counts
- * as a difference. The backends are compared separately.
+ * as a difference. The backends and the databases are compared separately.
  */
 function isSame(one: ProxyState, other: ProxyState): boolean {
   const compared = (state: ProxyState): unknown => ({
     ...state,
     clientsWaiting: state.clientsWaiting > 0,
     backends: undefined,
+    databases: undefined,
   });
   return isDeepStrictEqual(compared(one), compared(other));
 }

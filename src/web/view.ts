@@ -1,3 +1,4 @@
+import type { DatabaseUse } from '../domain/routing/pool-waits.js';
 import type { BackupPicture } from '../domain/backup/backup-standing.js';
 import type { VerdictLevel } from '../domain/checks/verdict.js';
 import type { Milliseconds } from '../domain/time.js';
@@ -101,6 +102,8 @@ export interface ProxyView {
 export interface ProxiesView extends Some<ProxyView> {
   readonly counts: Readonly<Record<ProxyStateName, number>>;
   readonly waiting: number;
+  /** The sums of all hosts. Absent without clients. */
+  readonly databases?: readonly DatabaseUse[];
 }
 
 /** The values hold until the next sample. */

@@ -2,6 +2,9 @@ import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client, type ClientConfig } from 'pg';
 import { endpointsOf } from '../../src/daemons/proxy/endpoints.js';
+import { poolFeed } from '../../src/daemons/proxy/pools.js';
+import type { Values } from '../../src/domain/operations/spec.js';
+import { Latest } from '../../src/util/tasks/latest.js';
 import { stagedFiles } from '../../src/daemons/proxy/staging.js';
 import type { ConfigOf } from '../../src/config/options.js';
 import type { EndpointName } from '../../src/domain/routing/endpoints.js';
@@ -29,6 +32,8 @@ export class EndpointHost {
   readonly routes = new FakeRoutes();
   readonly topologies = new FakeTopologies(this.routes);
   readonly requests = new FakePauseRequests();
+  /** Undefined stands for a damaged spec. */
+  readonly pools = new Latest<Values | undefined>({});
   readonly log = new FakeLog();
   /** The address at which the probe gets no answer. */
   lost: string | undefined;
@@ -131,6 +136,14 @@ export class EndpointHost {
     } as unknown as ConfigOf<'proxy'>;
     const registration = new FakeProxyRegistry().registration('app01');
     const { routes, topologies, requests, log } = this;
+    const endpoints = endpointsOf(options, config, abilities, this.log, staged);
+    const spec = {
+      read: () => Promise.resolve(this.pools.value),
+      follow: async (onValues: (values: Values | undefined) => void, signal: AbortSignal) => {
+        do onValues(this.pools.value);
+        while ((await this.pools.changed(undefined, signal)) === 'changed');
+      },
+    };
     const daemon = proxyDaemon({
       ...{ routes, topologies, requests, log, config, timeout, outputs: [], probe: undefined },
       identity: { id: 'app01', host: 'app01', instance: 'i1', version: '0' },
@@ -139,7 +152,8 @@ export class EndpointHost {
       siteCopy,
       bouncers: [bouncer],
       connections: [bouncer.connections],
-      endpoints: endpointsOf(options, config, abilities, this.log, staged),
+      endpoints,
+      pools: poolFeed({ spec, ini: config, bouncers: [bouncer], endpoints, abilities }),
       replicas: { maxLag: 16_777_216, fallback: this.#fallback },
       hold: {
         probe: {

@@ -188,7 +188,7 @@ describe('pgcm status about the ways to connect', () => {
 
   it('names a session endpoint that refuses further clients, and its limit', async () => {
     const cluster = await clusterWith({ endpoints: [{ name: 'session', error: '', fullAt: 50 }] });
-    assertNotice(await found(cluster, 'endpoint-full'), [
+    assertFound(await found(cluster, 'endpoint-full'), [
       'endpoint-at-limit',
       ['app01'],
       { endpoint: 'session', limit: 50 },

@@ -1,3 +1,5 @@
+import { moreSessions } from '../../domain/routing/pool-room.js';
+import { commandFor } from './pools.js';
 import { SESSION_MARK } from '../../domain/routing/session-use.js';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { isSameName } from '../absence.js';
@@ -44,9 +46,13 @@ export function brokenEndpointFindings(facts: Facts): readonly Finding[] {
 
 export function fullEndpointFindings(facts: Facts): readonly Finding[] {
   return proxiesOf(facts).flatMap(({ id, host, endpoints = [] }) =>
-    endpoints.flatMap(({ name: endpoint, fullAt: limit }) =>
-      limit === undefined ? [] : ofProxy(ofEndpoints('endpoint-at-limit', id, { endpoint, host, limit })),
-    ),
+    endpoints.flatMap(({ name: endpoint, fullAt: limit }) => {
+      if (limit === undefined) return [];
+      const command = commandFor(facts, (room) => moreSessions(limit, room));
+      return ofProxy(
+        ofEndpoints('endpoint-at-limit', id, { endpoint, host, limit, ...(command && { command }) }),
+      );
+    }),
   );
 }
 

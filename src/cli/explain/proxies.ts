@@ -50,9 +50,33 @@ export const proxiesGroup = {
     },
     'endpoint-full': {
       means: 'The session endpoint has reached its limit.',
-      risk: 'It refuses further clients.',
-      cure: 'Close sessions that nobody needs, or raise the limit.',
+      risk: 'It refuses further clients, such as migrations and job queues.',
+      cure: 'Close sessions that nobody needs, or raise `host-sessions`.',
       see: ['connect.md#choose-an-endpoint'],
+    },
+    'pool-full': {
+      means: 'Clients keep waiting for a pool, although PostgreSQL has free connections.',
+      risk: 'The pool limits their throughput.',
+      cure: 'Run the command in the finding, unless the processors or disks of PostgreSQL are the limit.',
+      see: ['connect.md#when-clients-wait-for-a-pool'],
+    },
+    'bouncer-saturated': {
+      means: 'A PgBouncer uses a whole processor. It cannot use a second one.',
+      risk: 'All its clients are slower.',
+      cure: 'Spread the clients over more hosts.',
+      see: ['containers.md#how-many-pgbouncers'],
+    },
+    'template-differs': {
+      means: 'The hosts have different templates for PgBouncer.',
+      risk: 'A client gets other limits or rules on another host.',
+      cure: 'Set the value with `pgcm config`, or make the templates alike.',
+      see: ['connect.md#connections-to-postgresql'],
+    },
+    'pools-not-applied': {
+      means: 'A host does not use the pool settings of `pgcm config`.',
+      risk: 'It has other limits, and may admit clients without TLS.',
+      cure: 'Follow the advice in the finding.',
+      see: ['connect.md#connections-to-postgresql'],
     },
     'connections-used': {
       means: '90% of `max_connections` are in use. It is a problem if the primary refuses clients.',

@@ -7,6 +7,7 @@ import {
   HOST_POOL_NAMES,
   isPoolName,
   mistakeInPool,
+  NAMES_IN_PGBOUNCER,
   withPoolSetting,
 } from '../../domain/operations/spec-pools.js';
 import { SETTING_NAME } from '../../domain/operations/spec-rules.js';
@@ -20,14 +21,6 @@ import type { Milliseconds } from '../../domain/time.js';
 
 /** pgcm's own options that the spec can set for all hosts. */
 export const CLUSTER_OPTIONS: readonly string[] = ['sync-mode', 'sync-standbys', 'silence-timeout'];
-
-const OF_PGBOUNCER: ReadonlyMap<string, string> = new Map([
-  ['default_pool_size', 'pool-size'],
-  ['max_db_connections', 'host-connections'],
-  ['max_user_connections', 'host-connections'],
-  ['max_client_conn', 'host-clients'],
-  ['client_tls_sslmode', 'client-tls'],
-]);
 
 const OWN_POOL = 'write database.NAME.pool-size or role.NAME.pool-size, or the same with pool-mode';
 
@@ -99,7 +92,7 @@ export function withSetting(spec: Spec, member: string, given: string, value: st
   // Any name with a dot can be a setting of an extension.
   const meant = name.includes('.')
     ? undefined
-    : (OF_PGBOUNCER.get(name) ?? suggest(name, [...CLUSTER_OPTIONS, ...HOST_POOL_NAMES]));
+    : (NAMES_IN_PGBOUNCER.get(name) ?? suggest(name, [...CLUSTER_OPTIONS, ...HOST_POOL_NAMES]));
   if (meant !== undefined) throw wrong(`there is no setting ${quote(name)}${didYouMean(meant)}`);
   if (!SETTING_NAME.test(name)) throw wrong(notASetting(name));
   const before = member === '' ? spec.settings : memberIn(spec, member).settings;

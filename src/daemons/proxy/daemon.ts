@@ -39,6 +39,8 @@ import type { ProxyRehearsal, ProxyTrials } from '../../domain/checks/rehearsal.
 import { ProxyRehearser } from '../../proxy/rehearsal/rehearsal.js';
 import type { DetourFeed } from '../../proxy/routing/detour-feed.js';
 import { poolRound } from '../../proxy/pools/pool-round.js';
+import { LoadWatch, type LoadWatchOptions } from '../../proxy/pools/load-watch.js';
+import type { PoolFeed } from '../../proxy/pools/pool-feed.js';
 import { QueueWatch } from '../../proxy/pools/queue-watch.js';
 import { PathCheck, type PathTools } from '../../proxy/endpoints/path-check.js';
 import { WaitingClients } from '../../util/tasks/waiting-clients.js';
@@ -61,6 +63,8 @@ export interface ProxyParts {
   /** Writes pgbouncer.ini. See pgbouncer/pgbouncer-ini.ts. */
   readonly config: BouncerConfig;
   readonly endpoints?: EndpointParts | undefined;
+  readonly pools?: PoolFeed;
+  readonly processorTime?: LoadWatchOptions['processorTime'];
   /** Set if other parts of this process need the signal too. */
   readonly waitingClients?: WaitingClients;
   readonly replicas: ReplicaRules;
@@ -123,6 +127,7 @@ export interface ProxyDaemon {
   readonly checks: EndpointChecks;
   readonly outputs: readonly Latest<OutputState>[];
   readonly waiting: readonly QueueWatch[];
+  readonly loads: readonly LoadWatch[];
   readonly rehearsal: Latest<ProxyRehearsal> | undefined;
   readonly topology: TopologyFeed['latest'];
 }
@@ -156,6 +161,8 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     PooledWatch          lists the pooled connections to PostgreSQL, and the clients that need a session
  *     PoolKeeper           keeps all pools of a PgBouncer together at their limit
  *     QueueWatch           measures how long clients wait for their pools
+ *     LoadWatch            finds pools that stay full, and a PgBouncer that saturates its processor
+ *     PoolFeed             passes on the pools of `pgcm config`, and verifies that PgBouncer uses them
  *     PathCheck            tries the servers of an endpoint for the health checks, if nothing else can tell
  *     Outage               lifts PgBouncer's limits for a wait during a major upgrade
  *     Rehearsal            tries whether this host's clients could use each member
@@ -164,7 +171,8 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
 export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const { bouncers, config, log, timeout, detours, retryInterval, holdMemory, isRestarting } = parts;
   const { waitingClients = new WaitingClients() } = parts;
-  const routes = detours?.around(parts.routes) ?? parts.routes;
+  const detoured = detours?.around(parts.routes) ?? parts.routes;
+  const routes = parts.pools?.around(detoured) ?? detoured;
   // Before the first route, `config` can only guess, and would also pause the readers of standbys.
   const follows = (): BouncerConfig['follows'] =>
     (proxy.verified.value === undefined ? holdMemory?.inherited?.scope : undefined) ?? config.follows;
@@ -315,9 +323,10 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       one ? { endpoint: one.name, file: one.config.name, bouncers: [one.bouncer] } : [],
     ),
   ];
-  const waiting = byEndpoint.map(
-    (one) =>
-      new QueueWatch({ ...one, isPaused: () => pauses.pausing.value || hold.state.value.kind !== 'none' }),
+  const isPaused = (): boolean => pauses.pausing.value || hold.state.value.kind !== 'none';
+  const waiting = byEndpoint.map((one) => new QueueWatch({ ...one, isPaused }));
+  const loads = byEndpoint.map(
+    (one) => new LoadWatch({ ...one, isPaused, processorTime: parts.processorTime }),
   );
   const rehearsal =
     parts.trials &&
@@ -351,6 +360,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     backends: { pooled: pooled?.backends, sessions: others.session?.sessions },
     mostPooled: keepers.map(({ most }) => most),
     slowQueues: waiting.map(({ lasting }) => lasting),
+    pools: parts.pools?.setup,
+    loads,
     awaitsRoles: clients?.awaitsRoles,
     loginsRevision: clients?.revision,
     shutOut: clients?.shutOut,
@@ -431,6 +442,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
           standbys,
           pooled && waitingClients.deferring(pooled),
           ...waiting,
+          ...loads,
+          parts.pools && skippedWhile(() => isPaused() || waitingClients.comeFirst, parts.pools),
           ...paths.values(),
           // Its RELOAD can wait until the clients are resumed.
           parts.siteCopy &&
@@ -452,6 +465,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     answers,
     checks,
     waiting,
+    loads,
     proxy,
     pauses,
     hold,

@@ -32,7 +32,7 @@ export interface ProxyHttpParts {
 /** Creates the HTTP server of a proxy. Returns undefined if the option `http-address` is set to `off`. */
 export function proxyHttp(parts: ProxyHttpParts): HttpServer | undefined {
   const { address, daemon, etcd, vitals, version, log } = parts;
-  const { proxy, pauses, hold, outputs, rehearsal, waiting, answers } = daemon;
+  const { proxy, pauses, hold, outputs, rehearsal, waiting, loads, answers } = daemon;
   return httpEndpoint({
     daemon: 'proxy',
     address,
@@ -51,6 +51,7 @@ export function proxyHttp(parts: ProxyHttpParts): HttpServer | undefined {
       outputs,
       rehearsal,
       waiting,
+      loads,
     }),
   });
 }

@@ -35,6 +35,8 @@ type PassedOn =
   | 'config'
   | 'siteCopy'
   | 'endpoints'
+  | 'pools'
+  | 'processorTime'
   | 'waitingClients'
   | 'trials'
   | 'detours'

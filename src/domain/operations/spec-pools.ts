@@ -51,6 +51,15 @@ const CHECKS: ReadonlyMap<string, ValueCheck> = new Map([
 /** The names that concern no single database or role. */
 export const HOST_POOL_NAMES: readonly string[] = [...CHECKS.keys()].filter((name) => name !== 'pool-mode');
 
+/** For each setting of PgBouncer, the name that replaces it. */
+export const NAMES_IN_PGBOUNCER: ReadonlyMap<string, string> = new Map([
+  ['default_pool_size', 'pool-size'],
+  ['max_db_connections', 'host-connections'],
+  ['max_user_connections', 'host-connections'],
+  ['max_client_conn', 'host-clients'],
+  ['client_tls_sslmode', 'client-tls'],
+]);
+
 const OWN_NAME = /^(database|role)\.(.*)\.(pool-size|pool-mode)$/s;
 
 export const isPoolName = (name: string): boolean => HOST_POOL_NAMES.includes(name) || OWN_NAME.test(name);

@@ -1,5 +1,6 @@
 import type { Setting } from '../checks/checkup.js';
 import type { PoolRules } from '../operations/spec-pools.js';
+import type { DatabaseUse } from './pool-waits.js';
 
 /** What a proxy says about the settings of its pools. */
 export interface PoolSetup {
@@ -13,11 +14,10 @@ export interface PoolSetup {
   readonly template: readonly Setting[];
 }
 
+export type PoolObstacle = 'old' | 'spec' | 'role-sizes' | 'tls';
+
 /** What keeps a host from following these rules. A proxy without a `setup` is of 0.6.0. */
-export function obstacleTo(
-  rules: PoolRules,
-  setup: PoolSetup | undefined,
-): 'old' | 'spec' | 'role-sizes' | 'tls' | undefined {
+export function obstacleTo(rules: PoolRules, setup: PoolSetup | undefined): PoolObstacle | undefined {
   if (setup === undefined) return 'old';
   const needs = [
     ['spec', true],
@@ -47,15 +47,6 @@ export interface PoolStrain {
   readonly saturated: readonly string[];
 }
 
-/** The pools of one database together. */
-export interface DatabaseUse {
-  /** Empty for the sum of those beyond `MOST_DATABASES`. */
-  readonly database: string;
-  readonly clients: number;
-  readonly waiting: number;
-  readonly servers: number;
-}
-
 export const MOST_DATABASES = 20;
 
 /** Sums by database. The busiest come first, and the rest become one entry. */
@@ -71,4 +62,12 @@ export function byDatabase(uses: readonly DatabaseUse[]): readonly DatabaseUse[]
     .sort((a, b) => b.waiting - a.waiting || b.clients - a.clients || (a.database < b.database ? -1 : 1));
   const rest = [...named.slice(MOST_DATABASES), ...(groups.get('') ?? [])];
   return [...named.slice(0, MOST_DATABASES), ...(rest.length > 0 ? [sumOf('', rest)] : [])];
+}
+
+declare module '../cluster/switchover.js' {
+  interface ProxyState {
+    readonly pools?: PoolSetup | undefined;
+    readonly strain?: PoolStrain | undefined;
+    readonly databases?: readonly DatabaseUse[] | undefined;
+  }
 }

@@ -16,3 +16,12 @@ export interface PoolQueue {
   /** Without the time of a pause or a hold. */
   readonly longestWait: Milliseconds;
 }
+
+/** The pools of one database together. */
+export interface DatabaseUse {
+  /** Empty for the sum of those beyond `MOST_DATABASES`. */
+  readonly database: string;
+  readonly clients: number;
+  readonly waiting: number;
+  readonly servers: number;
+}

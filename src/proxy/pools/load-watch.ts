@@ -1,11 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Bouncer, BouncerPool } from '../../domain/routing/bouncer.js';
-import {
-  byDatabase,
-  type DatabaseUse,
-  type FullPool,
-  type PoolStrain,
-} from '../../domain/routing/pool-state.js';
+import { byDatabase, type FullPool, type PoolStrain } from '../../domain/routing/pool-state.js';
+import type { DatabaseUse } from '../../domain/routing/pool-waits.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { Chore } from '../../util/tasks/chores.js';
 import { Latest } from '../../util/tasks/latest.js';

@@ -1,5 +1,6 @@
 import { gaugeBy, type Metric } from '../../domain/metrics.js';
-import { MOST_DATABASES, type DatabaseUse } from '../../domain/routing/pool-state.js';
+import { MOST_DATABASES } from '../../domain/routing/pool-state.js';
+import type { DatabaseUse } from '../../domain/routing/pool-waits.js';
 import type { LoadWatch } from './load-watch.js';
 
 export function poolMetrics(loads: readonly LoadWatch[]): readonly Metric[] {

@@ -9,6 +9,7 @@ import { Members } from './members.js';
 import { Operations } from './operations.js';
 import { Mark } from './parts.js';
 import { usePolled } from './poll.js';
+import { Pools } from './pools.js';
 import { Proxies } from './proxies.js';
 import { Switchover } from './switchover.js';
 import { Verdict } from './verdict.js';
@@ -28,6 +29,7 @@ function Sections({ view }: { readonly view: PageView }): VNode {
         </div>
         <div>
           <Proxies view={view} />
+          <Pools view={view} />
           <Events view={view} />
         </div>
       </div>

@@ -1,5 +1,6 @@
 import type { ClusterStatus } from '../../checks/status.js';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
+import { byDatabase } from '../../domain/routing/pool-state.js';
 import { proxyStates, type ProxiesView, type ProxyStateName, type ProxyView } from '../view.js';
 import type { Live } from './live.js';
 
@@ -34,7 +35,9 @@ export function proxiesView(status: ClusterStatus, live: Live): ProxiesView | un
   const counts = { errors: 0, held: 0, gone: 0, failing: 0, paused: 0, behind: 0, serving: 0 };
   for (const { state } of all) counts[state] += 1;
   const waiting = all.reduce((sum, proxy) => sum + proxy.waiting, 0);
-  return { items: all.slice(0, MOST_SHOWN), total: all.length, counts, waiting };
+  const databases = byDatabase(registered.flatMap((proxy) => proxy.databases ?? []));
+  const items = all.slice(0, MOST_SHOWN);
+  return { items, total: all.length, counts, waiting, ...(databases.length > 0 && { databases }) };
 }
 
 function stateOf(proxy: ProxyState, primary: string | undefined): readonly [ProxyStateName, string] {

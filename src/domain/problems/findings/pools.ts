@@ -49,8 +49,8 @@ export const ofPools = findings({
     'pool-occupied': (v: Occupied) => [`${waited(v)}. On ${v.blocker.member}, ${describeTransaction(v.blocker)}. ${poolState(v)}`,
       v.servers === 0 ? `other pools may have reached the host's limit; if not, see the log of PgBouncer on ${v.host}`
         : terminate(v.blocker, v.blocker.member)],
-    'pool-exhausted': (v: Waiting) => [`${waited(v)}. ${poolState(v)}`,
+    'pool-exhausted': (v: Waiting & { command?: string }) => [`${waited(v)}. ${poolState(v)}`,
       v.servers === 0 ? `see the log of PgBouncer on ${v.host}`
-        : 'see pg_stat_activity; if PostgreSQL can take more, enlarge the pool as docs/connect.md describes'],
+        : `see pg_stat_activity; if PostgreSQL can take more, ${v.command === undefined ? 'enlarge the pool as docs/connect.md describes' : `run: ${v.command}`}`],
   },
 });

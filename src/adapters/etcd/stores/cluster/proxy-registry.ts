@@ -30,6 +30,7 @@ import {
 import { refuseNewer, StoredRecord, whyNewer } from '../stored-record.js';
 import { keys } from '../keys.js';
 import type { Failure } from '../../../../domain/checks/rehearsal.js';
+import { poolFields } from './pool-records.js';
 import { proxyRehearsal } from './rehearsal-records.js';
 import { BOUNCER_GONE } from '../../../../domain/checks/inspection.js';
 
@@ -181,6 +182,7 @@ export const proxyState = new StoredRecord<ProxyState>(
         8,
         'For each endpoint, the worst queue that has had waits of a second or more for 10 s. Up to 10 s old. Absent if there is none.',
       ).optional(),
+      ...poolFields,
       pooled_tools: list(
         object({
           user: text(256, 'The role.'),

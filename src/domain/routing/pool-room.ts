@@ -1,0 +1,112 @@
+import type { ProxyState, SeenProxy } from '../cluster/switchover.js';
+import {
+  hostConnections,
+  mistakesInPools,
+  poolRulesOf,
+  USUAL_POOLS,
+  type PoolRules,
+} from '../operations/spec-pools.js';
+import type { Values } from '../operations/spec.js';
+import type { FullPool } from './pool-state.js';
+
+/** Whether the limits of all hosts fit into max_connections. `pgcm config` and the advice of `pgcm status` count alike. */
+
+export interface HostCounts {
+  /** Includes those that are down. */
+  readonly all: number;
+  /** At least 1. */
+  readonly withSessions: number;
+}
+
+export function countHosts(proxies: readonly ProxyState[], seen: readonly SeenProxy[]): HostCounts {
+  return {
+    all: Math.max(1, new Set([...proxies, ...seen].map(({ id }) => id)).size),
+    withSessions: Math.max(1, proxies.filter(({ backends }) => backends?.sessions.length).length),
+  };
+}
+
+/** Each proxy has the probe, and the query for the roles. */
+export const ownConnections = (proxies: number): number => 2 * proxies + 5;
+
+/** Most hosts never have a session, so only those that have one count with their limit. */
+export function connectionsNeeded(rules: PoolRules, { all, withSessions }: HostCounts): number {
+  return (
+    all * hostConnections(rules) +
+    withSessions * (rules.sessions ?? USUAL_POOLS.sessions) +
+    ownConnections(all)
+  );
+}
+
+export const roundedUp = (value: number, step: number): number => Math.ceil(value / step) * step;
+
+export interface PoolRoom {
+  readonly values: Values;
+  readonly hosts: HostCounts;
+  /** max_connections, and how many of them clients cannot use. */
+  readonly total: number;
+  readonly reserved: number;
+}
+
+/** Larger values that `pgcm config set` accepts. */
+export interface Enlargement {
+  readonly changes: Values;
+  /** Set if they need a higher max_connections. */
+  readonly maxConnections: number | undefined;
+}
+
+/** The first of the candidates that fits. If none does, the last one with a higher max_connections. */
+function firstFitting(
+  candidates: readonly Values[],
+  { values, hosts, total, reserved }: PoolRoom,
+): Enlargement | undefined {
+  const needOf = (changes: Values): number =>
+    connectionsNeeded(poolRulesOf({ ...values, ...changes }), hosts);
+  const valid = candidates.filter(
+    (changes) => Object.keys(changes).length > 0 && mistakesInPools({ ...values, ...changes }).length === 0,
+  );
+  const fitting = valid.find((changes) => needOf(changes) <= Math.max(total - reserved, needOf({})));
+  if (fitting !== undefined) return { changes: fitting, maxConnections: undefined };
+  const changes = valid.at(-1);
+  return changes && { changes, maxConnections: roundedUp(needOf(changes) + reserved, 50) };
+}
+
+export function moreSessions(limit: number, room: PoolRoom): Enlargement | undefined {
+  const candidates = [2, 1.5].map((factor) => ({ 'host-sessions': String(roundedUp(limit * factor, 10)) }));
+  return firstFitting(candidates, room);
+}
+
+/** The present limits of a full pool. A `total` of 0 is none. */
+export interface PoolLimits {
+  readonly size: number;
+  readonly total: number;
+}
+
+/** The keeper of the limit rounds each pool's share down. */
+const NEAR_LIMIT = 0.8;
+
+/** Otherwise something else keeps the pool small, such as a CONNECTION LIMIT. */
+export const isAtLimits = ({ servers, allServers }: FullPool, { size, total }: PoolLimits): boolean =>
+  servers >= size || (total > 0 && allServers >= NEAR_LIMIT * total);
+
+/** Room for the waiting clients. A longer queue is no reason for a huge pool, which PostgreSQL could not serve either. */
+export function largerPool(
+  pool: FullPool,
+  { size, total }: PoolLimits,
+  room: PoolRoom,
+): Enlargement | undefined {
+  const { database, user, servers, clientsWaiting, allServers, allWaiting } = pool;
+  const isOfRole = poolRulesOf(room.values).role.get(user)?.size !== undefined;
+  const name = isOfRole ? `role.${user}.pool-size` : `database.${database}.pool-size`;
+  const candidates = [5, 4, 3, 2, 1.5].map((factor): Values => {
+    const wanted = roundedUp(Math.min(servers + clientsWaiting, servers * factor), 10);
+    const ofPool = wanted > size ? { [name]: String(wanted) } : {};
+    const others = Math.min(
+      allServers - servers + allWaiting - clientsWaiting,
+      (allServers - servers) * factor,
+    );
+    const whole = wanted + Math.max(USUAL_POOLS.size, roundedUp(others, 10));
+    const limit = hostConnections(poolRulesOf({ ...room.values, ...ofPool }), total);
+    return limit > 0 && whole > limit ? { ...ofPool, 'host-connections': String(whole) } : ofPool;
+  });
+  return firstFitting(candidates, room);
+}

@@ -3,6 +3,7 @@ import { defaultText } from '../../src/config/describe.js';
 import { declaration, type OptionName, optionNames, variableName } from '../../src/config/options.js';
 import { apiOptions } from '../../src/config/options/api.js';
 import { clusterOptions } from '../../src/config/options/cluster.js';
+import { databaseOptions } from '../../src/config/options/database.js';
 import { etcdOptions } from '../../src/config/options/etcd.js';
 import { generalOptions } from '../../src/config/options/general.js';
 import { managerOptions } from '../../src/config/options/manager.js';
@@ -25,6 +26,7 @@ const subjects: readonly (readonly [string, object])[] = [
   ['PostgreSQL', postgresOptions],
   ['Members and the resource agent', clusterOptions],
   ['The proxy', { ...proxyOptions, output: true }],
+  ['Databases', databaseOptions],
   ['A switchover', switchoverOptions],
   ['Operations, backups and upgrades', operationOptions],
   ['Status and reports', reportOptions],

@@ -4,6 +4,7 @@ import * as endpoints from './steps/endpoints.js';
 import * as firstPage from './steps/first-page.js';
 import * as howTo from './steps/how-to.js';
 import * as idleClients from './steps/idle-clients.js';
+import * as services from './steps/services.js';
 
 export const needsMachineAlone = '10,000 clients run beside a whole cluster';
 
@@ -12,7 +13,7 @@ const journey = new Journey('first-day', firstPage.install);
 journey.step('update-setup finds nothing to change on a new host', endpoints.updateSetup);
 
 journey.step(
-  'first page: create a database with two roles, admit one network, and connect',
+  'first page: create a database with its roles, admit one network, and connect',
   firstPage.createDatabase,
 );
 journey.step('first page: move the primary away and back', firstPage.movePrimary);
@@ -21,6 +22,8 @@ journey.step(
   firstPage.backUpAndRestore,
 );
 journey.step('first page: open the metrics of every daemon to Prometheus', firstPage.openMetrics);
+
+journey.step('add twelve services, rotate a password under load, and switch over', services.addAndRotate);
 
 journey.step('all three endpoints answer on every host, with TLS', endpoints.connect);
 journey.step(

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { parseAddress, type Address } from '../../src/domain/address.js';
+import { REVISION_ROW } from '../../src/domain/cluster/services.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { ClientRole } from '../../src/domain/routing/client-names.js';
 import { ClientList } from '../../src/proxy/pools/client-list.js';
@@ -37,6 +38,25 @@ describe('the userlist.txt of PgBouncer', () => {
     stop.abort();
     await running;
     assert.equal(readFileSync(file, 'utf8'), '"pgbouncer" "pa""ss"\n"app" "SCRAM-SHA-256$4096:x"\n');
+  });
+
+  it('confirms a revision of pgcm database only when every PgBouncer has read it', async () => {
+    const [file, stop] = [join(folder, 'revision.txt'), new AbortController()];
+    let isPaused = true;
+    const list = new ClientList({
+      ...{ file, bouncers: [new FakeBouncer()], log: new FakeLog(), isPaused: () => isPaused },
+      admin: { name: 'pgbouncer', secret: 'x' },
+      primary: () => parseAddress('10.0.0.1'),
+      ask: () => Promise.resolve([{ name: REVISION_ROW, secret: '7' }]),
+      afterReload: () => Promise.resolve(),
+    });
+    const running = list.run(stop.signal);
+    await eventually(() => !list.awaitsRoles.value);
+    await stays(() => list.revision.value === undefined, 6_000);
+    isPaused = false;
+    await eventually(() => list.revision.value === 7, { limit: 10_000 }).finally(() => stop.abort());
+    await running;
+    assert.equal(readFileSync(file, 'utf8'), '"pgbouncer" "x"\n');
   });
 
   it('shows that logins are slow until the primary answers, even with an error', async () => {

@@ -73,6 +73,8 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   at: '03:00',
   pending: 'true',
   ...{
+    network: '10.0.0.0/24',
+    'pool-size': '40',
     'passwords-file': '/root/passwords',
     'one-way': 'true',
     'accept-functions': 'true',

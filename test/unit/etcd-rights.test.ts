@@ -28,6 +28,7 @@ describe('the roles in etcd', () => {
       'leave',
       'remove',
       'roles',
+      'database',
       'renew',
       'certificates',
       'upkeep',

@@ -80,6 +80,7 @@ export const requesting = [
   'restore',
   'upgrade',
   'import',
+  'database',
 ] as const;
 export const operating = [...requesting, 'operations', 'cancel'] as const;
 /** The commands that may move the primary. */
@@ -94,5 +95,6 @@ export const api = [
   'salvage',
   'clients',
   'logs',
+  'database',
   ...looking,
 ] as const;

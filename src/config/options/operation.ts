@@ -1,6 +1,6 @@
 import { duration, list, size, text } from '../kinds.js';
 import { moving } from './commands.js';
-import { option, toggle, optionalPath, optionalText } from './declare.js';
+import { byCommand, option, toggle, optionalPath, optionalText } from './declare.js';
 
 /** The options that say how to reach a repository. */
 export const storageFlags = [
@@ -153,9 +153,13 @@ export const operationOptions = {
     explain: 'Returns to the old version on the reserve. All commits since the upgrade are lost.',
   }),
   'passwords-file': optionalPath({
-    commands: ['import'],
-    explain:
-      "A file with lines of the form ROLE:PASSWORD, for the role in the source's URI and for those of the applications.",
+    commands: ['import', 'database'],
+    ...byCommand({
+      import:
+        "A file with lines of the form ROLE:PASSWORD, for the role in the source's URI and for those of the applications.",
+      database:
+        'Appends each new password to this private file as ROLE:PASSWORD, and does not print it. The last line of a role counts.',
+    }),
   }),
   'one-way': toggle({
     commands: ['import'],

@@ -6,18 +6,7 @@ import { byCommand, option, toggle, optionalPath, optionalText } from './declare
 /** What the commands print, and `pgcm cleanup`. */
 export const reportOptions = {
   json: toggle({
-    commands: [
-      'failover',
-      'status',
-      'history',
-      'init',
-      'join',
-      'token',
-      'database',
-      'clients',
-      'logs',
-      ...operating,
-    ],
+    commands: ['failover', 'status', 'history', 'init', 'join', 'token', 'clients', 'logs', ...operating],
     explain:
       'Prints a JSON document on stdout instead of text. docs/reference/records.md describes this document.',
   }),

@@ -28,6 +28,7 @@ const FORCE = byCommand({
   config:
     'Stores the change although a member is down, cannot check it or has newer settings than etcd, or although all ' +
     'commits would then wait for a standby.',
+  database: 'Proceeds although a member is down. With retire, it disconnects the clients of the old login.',
   member: 'Stores the change although a member is down, or all commits would then wait for a standby.',
   reload: 'Leaves out the members whose supervise is down.',
   rebuild: 'Proceeds although all commits will wait for this standby, because sync-mode is strict.',
@@ -185,7 +186,6 @@ export const switchoverOptions = {
   'dry-run': toggle({
     commands: [
       'failover',
-      'database',
       'adopt',
       'init',
       'join',

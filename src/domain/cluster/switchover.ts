@@ -131,6 +131,8 @@ export interface ProxyState {
   readonly mostPooled?: number | undefined;
   /** True from the start of the proxy until it has copied the roles to PgBouncer. */
   readonly awaitsRoles?: boolean | undefined;
+  /** The last change of a password by `pgcm database` that all its PgBouncers have read. */
+  readonly loginsRevision?: number | undefined;
   /** The roles and databases that clients cannot use through PgBouncer, because of their names. */
   readonly shutOut?: readonly ShutOut[] | undefined;
   /** The public addresses on which an endpoint listens. */

@@ -5,12 +5,12 @@ import type { Hosts } from '../../../playground/hosts/hosts.js';
 import { readmeHosts, type ReadmeHost } from '../../../playground/hosts/installed.js';
 import type { JsonRecord } from '../../../src/adapters/etcd/stores/json-record.js';
 import { setupResult, tokenResult } from '../../../src/cli/setup/results.js';
-import { eventually } from '../../support/eventually.js';
 import { blocksIn, sectionOf } from '../../support/manual.js';
 import { primaryOf, sql, untilWell } from '../installed-cluster.js';
 import { whileWriting } from '../journey.js';
 import { Command } from '../playground-command.js';
 import { bootInstalledHosts } from '../readme-disks.js';
+import { limitBeforeJoin } from './services.js';
 
 const blocksOf = (heading: string) => blocksIn(sectionOf('docs/start.md', heading));
 const names = Object.keys(readmeHosts) as ReadmeHost[];
@@ -59,14 +59,14 @@ export async function install(name: string): Promise<Hosts> {
 export async function createDatabase(hosts: Hosts): Promise<void> {
   await whileWriting(hosts, async () => {
     assert.match(await follow(hosts, '2. Look at the cluster'), /All is well. pg01 is the primary/);
-    const heading = '3. Create a database and its roles';
-    await follow(hosts, heading, `\\set ON_ERROR_STOP on\n${blocksOf(heading)[1]}\n`);
+    const said = await follow(hosts, '3. Create a database and its roles');
     await follow(hosts, '4. Admit a network');
-    const knows = async () =>
-      (await hosts.run('app1', 'grep -q shop_app /etc/pgbouncer/userlist.txt')).status === 0;
-    await eventually(knows, { limit: 15_000, every: 500, what: 'PgBouncer has the new roles' });
+    // In place of psql's prompts.
+    const passwords = [...said.matchAll(/postgresql:\/\/(\w+:\w+)@/g)].map(([, login]) => `*:*:*:${login}\n`);
+    for (const host of ['app1', 'pg01'])
+      await run(hosts, host, 'umask 077 && cat >/root/.pgpass', passwords.join(''));
     assert.match(await follow(hosts, '5. Connect'), /CREATE TABLE\s*INSERT 0 1/);
-    const outside = await hosts.run('pg01', 'psql postgresql://shop_app:APP_PASSWORD@127.0.0.1:5432/shop');
+    const outside = await hosts.run('pg01', 'psql postgresql://shop_app@127.0.0.1:5432/shop');
     assert.match(outside.stderr, /pg_hba.conf rejects connection/);
   });
 }
@@ -113,6 +113,7 @@ export async function openMetrics(hosts: Hosts): Promise<void> {
 }
 
 export async function addHostByScript(hosts: Hosts): Promise<void> {
+  const untilAdmitted = await limitBeforeJoin(hosts);
   const add = new Command(['--name', basename(hosts.paths.directory), 'add', 'app2'], {});
   assert.equal(await add.status(), 0, add.output);
   await run(
@@ -127,4 +128,5 @@ export async function addHostByScript(hosts: Hosts): Promise<void> {
   assert.equal(tokens, undefined);
   assert.deepEqual(joined, { result: 'done', name: 'app2', address: '10.0.0.5', kind: 'app' });
   assert.notEqual(steps.length, 0);
+  await untilAdmitted('app2');
 }

@@ -15,10 +15,13 @@ import { loginsRevision, surveyDatabases, surveyRoles, type SurveyedRole } from 
 
 /** The statements of `pgcm database`. Each function can be repeated. It needs a superuser's session on the primary. */
 
-/** A password that the command has shown must survive a failover. */
+/**
+ * A password that the command has shown must survive a failover, and a sampled transaction would log its hash. The
+ * transaction keeps `QuietReads` from taking this for a read, after which it would reset the sampling.
+ */
 const WRITING = `
-  SET default_transaction_read_only = off; SET synchronous_commit = on; SET lock_timeout = '10s';
-  SET log_transaction_sample_rate = 0`;
+  BEGIN; SET default_transaction_read_only = off; SET synchronous_commit = on; SET lock_timeout = '10s';
+  SET log_transaction_sample_rate = 0; COMMIT`;
 
 /** Keeps the rest of the transaction out of the log and the statistics, also if it fails. */
 const UNLOGGED = `
@@ -63,7 +66,7 @@ export async function createService(
   if (plan.database === 'missing')
     await session.query(`CREATE DATABASE ${database} OWNER ${owner} CONNECTION LIMIT 0`);
   const defaults = `ALTER DEFAULT PRIVILEGES FOR ROLE ${owner} GRANT`;
-  await inDatabase(`${WRITING}; COMMIT;
+  await inDatabase(`${WRITING};
     DO $$ BEGIN
       IF to_regnamespace('public') IS NOT NULL THEN
         ALTER SCHEMA public OWNER TO ${owner};

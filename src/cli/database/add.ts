@@ -1,0 +1,126 @@
+import { isIP } from 'node:net';
+import { acceptsPassword } from '../../adapters/pgbouncer/hba.js';
+import { planService, type ServicePlan } from '../../adapters/postgres/databases/plans.js';
+import {
+  networksOfService,
+  withClosedDatabases,
+  withNetworks,
+} from '../../adapters/postgres/databases/rules.js';
+import type { DatabaseSurvey } from '../../adapters/postgres/databases/survey.js';
+import { rolesOfService, SERVICE_ROLES } from '../../domain/cluster/services.js';
+import { PgcmError } from '../../domain/errors.js';
+import { withPoolSize } from '../../domain/operations/spec-pools.js';
+import type { Spec } from '../../domain/operations/spec.js';
+import { newPassword } from '../../setup/certificates/cluster-secrets.js';
+import { matches } from '../../util/access-rules.js';
+import { scramHash } from '../../util/crypto/scram.js';
+import { requester } from '../../util/requester.js';
+import { askPrimary, changeSpec, specOf, surveyPrimary, type DatabaseRun } from './cluster.js';
+import { bouncerHosts, hasSilentHost, hostNotes, unservedNotes, untilCopied } from './hosts.js';
+import { announce, conclude, type ServiceConnection } from './results.js';
+
+/** The rules come first, and the passwords last. So no role can log in before it is limited. */
+export async function add(run: DatabaseRun, names: readonly string[]): Promise<number> {
+  const { context } = run;
+  const { config } = context;
+  const [survey, hosts, before] = await Promise.all([surveyPrimary(run), bouncerHosts(run), specOf(run)]);
+  const plans = names.map((name) => planService(name, survey));
+  const spec = plans.reduce((one, plan) => withService(run, one, plan, survey), before);
+  const unlimited = plans.filter(({ name }) => networksOfService(spec.hba, name).length === 0);
+  const closedNotes = unlimited.flatMap((plan) => admissionNotes(plan, survey));
+  const specChanges = await changeSpec(run, spec, `database add ${names.join(' ')}`.slice(0, 400));
+  const report = {
+    changes: [...specChanges, ...plans.flatMap(describe)],
+    connections: names.flatMap(connectionsOf),
+    notes: [...closedNotes, ...unservedNotes(hosts, names.flatMap(rolesOfService)), ...hostNotes(hosts)],
+  };
+  if (config['dry-run']) return announce(context, report).then(() => 0);
+
+  for (const plan of plans.filter((one) => describe(one).length > 0))
+    await askPrimary(run, { kind: 'create', name: plan.name });
+  const passwords = plans.flatMap(({ newRoles }) =>
+    newRoles.map((role) => ({ role, password: newPassword() })),
+  );
+  await announce(context, report, passwords);
+  for (const { name, newRoles } of plans.filter((one) => one.newRoles.length > 0)) {
+    const logins = passwords
+      .filter(({ role }) => newRoles.includes(role))
+      .map(({ role, password }) => ({ role, verifier: scramHash(password) }));
+    await askPrimary(run, { kind: 'admit', name, logins, by: requester() }).catch((cause: unknown) => {
+      const text = `the new passwords of ${name} and of any later database may not be set. Run this command again. It replaces those that are not`;
+      throw new PgcmError('unavailable', text, { cause });
+    });
+  }
+  const after = await surveyPrimary(run);
+  requireOffered(
+    after,
+    passwords.map(({ role }) => role),
+  );
+  const mustWait = passwords.length === 0 ? specChanges.length > 0 : hasSilentHost(hosts);
+  await untilCopied(run, hosts, after.revision, mustWait);
+  return report.changes.length === 0 ? 0 : conclude(context, 'Done: the running PgBouncers have the change.');
+}
+
+export function requireOffered({ roles }: DatabaseSurvey, names: readonly string[]): void {
+  const missing = names.filter((name) => !roles.some((role) => role.name === name && role.isOffered));
+  if (missing.length === 0) return;
+  throw new PgcmError(
+    'unavailable',
+    `the passwords are set, but no PgBouncer admits ${missing.join(', ')} until the function pgcm.clients() lists them. To change it, run in pgcm psql: \\ef pgcm.clients`,
+  );
+}
+
+function withService({ context }: DatabaseRun, spec: Spec, plan: ServicePlan, survey: DatabaseSurvey): Spec {
+  const { config, flags } = context;
+  const size = flags?.has('pool-size') === true ? config['pool-size'] : 0;
+  const sized = size === 0 ? spec : withPoolSize(spec, plan.name, size);
+  const networks = (flags?.has('network') === true ? config.network : []).map((one) =>
+    one.includes('/') ? one : `${one}/${isIP(one) === 4 ? 32 : 128}`,
+  );
+  if (networks.length > 0) {
+    const hosts = survey.hosts.map(({ address }) => address);
+    return { ...sized, hba: withNetworks(spec.hba, plan.name, networks, hosts) };
+  }
+  // Later, the rule is the administrator's to change.
+  if (plan.newRoles.length === 0) return sized;
+  const open = survey.databases.filter((one) => one.isOpen && !one.isUnfinished).map(({ name }) => name);
+  return { ...sized, hba: withClosedDatabases(spec.hba, plan.name, open) };
+}
+
+/**
+ * Without a network, the cluster's general rules decide. After a takeover or a restore, they may admit no new role.
+ * @throws PgcmError `refused` if they admit no host's PgBouncer
+ */
+function admissionNotes(
+  { name, newRoles }: ServicePlan,
+  { rules, hosts }: DatabaseSurvey,
+): readonly string[] {
+  // A new role is in no group.
+  const direct = rules.map((rule) => ({ ...rule, users: rule.users.filter((one) => !one.startsWith('+')) }));
+  const isAdmitted = (address: string): boolean =>
+    newRoles.every((user) => {
+      const login = { user, database: name, address };
+      const first = direct.find((rule) => matches(rule, login, true) ?? acceptsPassword(rule));
+      return first !== undefined && acceptsPassword(first);
+    });
+  const addresses = [...new Set(hosts.map(({ address }) => address))];
+  const refused = addresses.filter((address) => !isAdmitted(address));
+  if (refused.length === 0) return [];
+  const text = `pg_hba.conf refuses the roles of ${name} from the PgBouncer at ${refused.join(', ')}. To admit them, run: pgcm database add ${name} --network NETWORK`;
+  if (refused.length === addresses.length) throw new PgcmError('refused', text);
+  return [text];
+}
+
+function describe({ name, database, missingRoles, newRoles }: ServicePlan): readonly string[] {
+  const waiting = newRoles.filter((role) => !missingRoles.includes(role));
+  return [
+    ...(database === 'ready'
+      ? []
+      : [`database ${database === 'missing' ? 'created' : 'completed'}: ${name}`]),
+    ...(missingRoles.length === 0 ? [] : [`roles created: ${missingRoles.join(', ')}`]),
+    ...(waiting.length === 0 ? [] : [`first password set: ${waiting.join(', ')}`]),
+  ];
+}
+
+const connectionsOf = (database: string): readonly ServiceConnection[] =>
+  SERVICE_ROLES.map(({ suffix, purpose }) => ({ database, role: `${database}_${suffix}`, purpose }));

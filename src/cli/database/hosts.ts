@@ -1,0 +1,111 @@
+import { proxyRegistry } from '../../daemons/parts.js';
+import { isServed, type HostLogin } from '../../domain/cluster/host-logins.js';
+import type { ProxyState } from '../../domain/cluster/switchover.js';
+import { PgcmError } from '../../domain/errors.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { externalEtcdSettings } from '../../setup/programs/external-etcd.js';
+import type { EtcdAccess } from '../../setup/programs/roster.js';
+import { commandToServe } from '../../setup/roles/left-out.js';
+import { allLogins, hostNameOf, isLoginOf } from '../../setup/roles/logins.js';
+import { proxyRounds } from '../../util/tasks/rounds.js';
+import { monotonic } from '../../util/time/clock.js';
+import { until } from '../../util/time/until.js';
+import type { DatabaseRun } from './cluster.js';
+
+/** Which hosts' PgBouncers get a change, and the wait for them. */
+
+export interface BouncerHost {
+  readonly name: string;
+  readonly login: HostLogin;
+  /** Undefined while its proxy is down. */
+  readonly proxy: string | undefined;
+}
+
+/** A switchover's pause delays the copy. */
+const COPY_LIMIT: Milliseconds = 45_000;
+
+/** For a proxy that cannot confirm: one round, and the reload of its PgBouncers. */
+const COPY_TIME: Milliseconds = proxyRounds.roles + 1_000;
+
+export const accessOf = ({ etcd, context: { config, log } }: DatabaseRun): EtcdAccess => ({
+  etcd,
+  log,
+  isExternalEtcd: externalEtcdSettings(config) !== undefined,
+});
+
+export async function bouncerHosts(run: DatabaseRun): Promise<readonly BouncerHost[]> {
+  const { config, log, signal } = run.context;
+  const registry = proxyRegistry(run.etcd, config, log);
+  const [logins, seen, { proxies }] = await Promise.all([
+    allLogins(accessOf(run), signal),
+    registry.seen(signal),
+    registry.list(signal),
+  ]);
+  const running = new Set(proxies.map(({ id }) => id));
+  const named = seen.filter(({ id }) => running.has(id));
+  return logins
+    .filter(({ state }) => state !== 'left')
+    .map((login) => ({
+      name: hostNameOf(login),
+      login,
+      proxy: named.find(({ id, member }) => isLoginOf(login, member || id))?.id,
+    }));
+}
+
+const listed = (hosts: readonly BouncerHost[]): string => hosts.map(({ name }) => name).join(', ');
+
+/** Says which hosts do not serve these ordinary roles, and how to change that. */
+export function unservedNotes(hosts: readonly BouncerHost[], roles: readonly string[]): readonly string[] {
+  return hosts.flatMap(({ name, login }) => {
+    const missing = roles.filter((role) => login.state === 'own' && !isServed(login.serves, role, false));
+    return missing.length === 0
+      ? []
+      : `${name} serves only the roles on its list. If it needs these, run: ${commandToServe(login, missing)}`;
+  });
+}
+
+export function hostNotes(hosts: readonly BouncerHost[]): readonly string[] {
+  const down = hosts.filter(({ proxy }) => proxy === undefined);
+  const old = hosts.filter(({ proxy, login }) => proxy !== undefined && login.state !== 'own');
+  return [
+    ...(down.length === 0
+      ? []
+      : [`pgcm proxy is down on ${listed(down)}. PgBouncer gets the change there when it is back`]),
+    ...(old.length === 0
+      ? []
+      : [`${listed(old)} cannot confirm a change until you run there: pgcm update-setup`]),
+  ];
+}
+
+/**
+ * Waits until the running proxies report that their PgBouncers have read this revision of the logins.
+ * @param mustWait whether to wait for a whole round in any case, as for rules, which no proxy confirms
+ * @throws PgcmError `timed-out`
+ */
+export async function untilCopied(
+  run: DatabaseRun,
+  hosts: readonly BouncerHost[],
+  revision: number,
+  mustWait: boolean,
+): Promise<void> {
+  const { config, log, signal } = run.context;
+  const registry = proxyRegistry(run.etcd, config, log);
+  const running = hosts.filter(({ proxy }) => proxy !== undefined);
+  const earliest = monotonic() + (mustWait ? COPY_TIME : 0);
+  let late = running.filter(({ login }) => login.state === 'own');
+  const hasAll = async (): Promise<boolean> => {
+    const isCurrent = ({ loginsRevision = 0 }: ProxyState): boolean => loginsRevision >= revision;
+    const current = new Set((await registry.list(signal)).proxies.filter(isCurrent).map(({ id }) => id));
+    late = late.filter(({ proxy = '' }) => !current.has(proxy));
+    return late.length === 0 && monotonic() >= earliest;
+  };
+  if (await until(hasAll, { what: 'waiting for PgBouncer', every: 250, limit: COPY_LIMIT }, signal)) return;
+  throw new PgcmError(
+    'timed-out',
+    `PostgreSQL has the change, but the PgBouncers of ${listed(late)} have not read it. They do so when they can. See: pgcm status`,
+  );
+}
+
+/** Whether a running proxy has the shared login of an earlier release, and so cannot confirm a change. */
+export const hasSilentHost = (hosts: readonly BouncerHost[]): boolean =>
+  hosts.some(({ proxy, login }) => proxy !== undefined && login.state !== 'own');

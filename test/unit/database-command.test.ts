@@ -1,0 +1,161 @@
+import assert from 'node:assert/strict';
+import { chmodSync, mkdtempSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, describe, it } from 'node:test';
+import {
+  limitedServices,
+  networksOfService,
+  withClosedDatabases,
+  withClusterHosts,
+  withNetworks,
+  withSecondLogin,
+} from '../../src/adapters/postgres/databases/rules.js';
+import type { CommandContext } from '../../src/cli/context.js';
+import { appendPasswords } from '../../src/util/files/password-file.js';
+import { announce } from '../../src/cli/database/results.js';
+import { answerDatabaseOrder } from '../../src/daemons/supervise/databases.js';
+import { whyNoServiceName } from '../../src/domain/cluster/services.js';
+
+const ROLES = 'shop_owner,shop_app,shop_reader';
+const BROAD = 'hostssl all all all scram-sha-256';
+const admitting = (from: string, roles = ROLES): string => `hostssl shop ${roles} ${from} scram-sha-256`;
+
+describe('the rules of a service', () => {
+  const limited = withNetworks([BROAD], 'shop', ['10.1.0.0/16'], ['10.1.0.7', '10.0.0.4', '10.0.0.4']);
+
+  it('come before a broader rule, and admit the hosts outside of the network', () => {
+    assert.deepEqual(limited, [
+      admitting('10.1.0.0/16'),
+      admitting('10.0.0.4 255.255.255.255'),
+      `host all ${ROLES} all reject`,
+      BROAD,
+    ]);
+    assert.deepEqual(
+      [limitedServices(limited), networksOfService(limited, 'shop')],
+      [['shop'], ['10.1.0.0/16']],
+    );
+  });
+
+  it('keep their place, their second logins and a host that is down, when the network changes', () => {
+    const first = 'host all all 10.1.2.3/32 reject';
+    const rotated = [first, ...withSecondLogin(limited, 'shop_app', 'shop_app_2')];
+    assert.deepEqual(withNetworks(rotated, 'shop', ['10.1.0.0/16'], []), rotated);
+    const moved = withNetworks(rotated, 'shop', ['fd00::/8'], []);
+    assert.deepEqual(moved, rotated.with(1, admitting('fd00::/8', `${ROLES},shop_app_2`)));
+  });
+
+  it('follow the hosts, but drop one only if all others are known', () => {
+    const joined = withClusterHosts(limited, ['10.0.0.5'], false);
+    assert.deepEqual(joined, limited.toSpliced(2, 0, admitting('10.0.0.5 255.255.255.255')));
+    assert.deepEqual(withClusterHosts(joined, [], false), joined);
+    assert.deepEqual(withClusterHosts(joined, ['10.0.0.4', '10.1.0.7'], true), limited);
+  });
+
+  it('close the open databases, until a network replaces that', () => {
+    const closed = withClosedDatabases([BROAD], 'shop', ['app', 'all', 'My "db"']);
+    assert.deepEqual(closed, [`host app,"all","My ""db""" ${ROLES} all reject`, BROAD]);
+    assert.deepEqual(withClusterHosts(closed, ['10.0.0.4'], true), closed);
+    assert.deepEqual(withNetworks(closed, 'shop', ['10.1.0.0/16'], ['10.0.0.4']), limited);
+    assert.deepEqual(withClosedDatabases(limited, 'shop', ['app']), limited);
+  });
+
+  it('name a second login wherever they name the role, and nowhere else', () => {
+    const others = ['host app apple all reject', 'host all +app all reject', 'host all app_2,app all reject'];
+    assert.deepEqual(withSecondLogin(others, 'app', 'app_2'), others);
+    assert.deepEqual(withSecondLogin(['host  app  x, "app"  all  reject # app'], 'app', 'app_2'), [
+      'host  app  x, "app",app_2  all  reject # app',
+    ]);
+  });
+});
+
+describe('the name of a service', () => {
+  it('needs no quotes, and is not reserved', () => {
+    const wrong = [
+      '',
+      'Shop',
+      '1st',
+      'a b',
+      'a,b',
+      'a\n',
+      'all',
+      'pg',
+      'pgcm_x',
+      'template1',
+      'x'.repeat(55),
+    ];
+    assert.deepEqual(
+      wrong.filter((name) => whyNoServiceName(name) === undefined),
+      [],
+    );
+    assert.deepEqual(
+      ['user-api', 'pgadmin', 'x'.repeat(54)].flatMap((name) => whyNoServiceName(name) ?? []),
+      [],
+    );
+  });
+});
+
+describe('new passwords', () => {
+  const folder = mkdtempSync(join(tmpdir(), 'pgcm-passwords-'));
+  after(() => rmSync(folder, { recursive: true }));
+  const passwords = [{ role: 'shop_app', password: 'secret' }];
+  const connections = [{ database: 'shop', role: 'shop_app', purpose: 'application' }] as const;
+
+  async function printed(config: object, deliver?: () => Promise<void>): Promise<string> {
+    let text = '';
+    const stdout = { write: (more: string) => void (text += more), deliver, isTerminal: false };
+    const context = { config: { 'passwords-file': '', 'dry-run': false, json: true, ...config }, stdout };
+    await announce(
+      context as unknown as CommandContext<'database'>,
+      { changes: [], connections, notes: [] },
+      passwords,
+    );
+    return text;
+  }
+
+  it('go to stdout or to a private file, and never replace an earlier one', async () => {
+    assert.match(await printed({}), /"postgresql:\/\/shop_app:secret@localhost:6432\/shop"/);
+    const file = join(folder, 'new');
+    for (const json of [true, false])
+      assert.doesNotMatch(await printed({ json, 'passwords-file': file }), /secret/);
+    assert.equal(readFileSync(file, 'utf8'), 'shop_app:secret\n'.repeat(2));
+    assert.equal(statSync(file).mode & 0o777, 0o600);
+  });
+
+  it('are refused if nobody would get them, or others could read them', async () => {
+    await assert.rejects(
+      printed({}, () => Promise.reject(new Error('EPIPE'))),
+      { code: 'refused' },
+    );
+    writeFileSync(join(folder, 'open'), '', { mode: 0o600 });
+    symlinkSync(join(folder, 'open'), join(folder, 'link'));
+    writeFileSync(join(folder, 'key'), 'a private key\n', { mode: 0o600 });
+    writeFileSync(join(folder, 'shared'), '');
+    chmodSync(join(folder, 'shared'), 0o640);
+    for (const name of ['link', 'key', 'shared', 'absent/file', '.'])
+      await assert.rejects(appendPasswords(join(folder, name), passwords), { code: 'refused' });
+    assert.deepEqual(
+      ['open', 'shared'].map((name) => statSync(join(folder, name)).size),
+      [0, 0],
+    );
+  });
+});
+
+describe('an order of pgcm database', () => {
+  const ask = (caller: string, order: object, manager = 'native'): Promise<string> => {
+    const parts = { config: { 'cluster-manager': manager } } as Parameters<typeof answerDatabaseOrder>[0];
+    return answerDatabaseOrder(parts, JSON.stringify(order), caller, new AbortController().signal);
+  };
+
+  it('is refused to every operator of the API but a database host', async () => {
+    const order = { kind: 'survey', withSizes: false };
+    for (const caller of ['anybody', 'token', 'app1'])
+      await assert.rejects(ask(caller, order), { code: 'forbidden' });
+    await assert.rejects(ask('pgcm-database', order, 'pacemaker'), { code: 'forbidden' });
+  });
+
+  it('carries no plain password', async () => {
+    const order = { kind: 'rotate', role: 'app', login: { role: 'app_2', verifier: 'secret' }, by: '' };
+    await assert.rejects(ask('pgcm-database', order), { code: 'usage' });
+  });
+});

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { eventually } from '../support/eventually.js';
@@ -140,5 +140,54 @@ describe('ordinary faults, and the commands that status gives for them', () => {
     shell(text.split('run there: ')[1] ?? assert.fail(text), '');
     await roles();
     await gone('member-repair-fails');
+  });
+
+  /** Runs the `pgcm` command with which this advice ends. */
+  async function follow(advice: string): Promise<string> {
+    const command = /(?:[Rr]un|run on pg0\d): pgcm (.*?)(?:\. |$)/.exec(advice)?.[1] ?? assert.fail(advice);
+    const words = shell(`printf '%s\\n' ${command}`, '').trimEnd().split('\n');
+    const { status, stdout, stderr } = await (await cluster.primary()).pgcm(...words);
+    assert.equal(status, 0, stdout + stderr);
+    return stdout;
+  }
+
+  const everywhere = async (setting: string): Promise<readonly unknown[]> => [
+    ...new Set(await Promise.all(cluster.members.map((member) => member.ask(`SHOW ${setting}`)))),
+  ];
+
+  it('values from ALTER SYSTEM on the primary end up on every member, also one that needs a restart', async () => {
+    const [primary] = await roles();
+    const values = { work_mem: '48MB', wal_buffers: '24MB', log_line_prefix: "%m it's $HOME " };
+    for (const [name, value] of Object.entries(values))
+      await primary.ask(`ALTER SYSTEM SET ${name} = $v$${value}$v$`);
+    await primary.ask('SELECT pg_reload_conf()');
+    for (const [name, value] of Object.entries(values)) {
+      const { way_out: next } = await shown('setting-differs-outside-spec', new RegExp(name));
+      await gone('setting-needs-restart');
+      await follow(next);
+      await roles();
+      assert.deepEqual(await everywhere(name), [value]);
+    }
+    const { text } = await shown('alter-system-overrides', /work_mem/);
+    for (const name of Object.keys(values)) await primary.ask(`ALTER SYSTEM RESET ${name}`);
+    await follow(text);
+    await gone('setting-differs-outside-spec', 'alter-system-overrides', 'setting-needs-restart');
+  });
+
+  it('an edit that nobody has loaded ends up on every member', async () => {
+    const [primary] = await roles();
+    appendFileSync(join(primary.data, 'postgresql.conf'), 'random_page_cost = 1.25\n');
+    await follow((await shown('setting-differs-outside-spec', /random_page_cost/)).way_out);
+    assert.deepEqual(await everywhere('random_page_cost'), ['1.25']);
+    await gone('setting-differs-outside-spec');
+  });
+
+  it('a member in maintenance lacks a new value, and gets it with the advice', async () => {
+    const [primary, standby] = await roles();
+    await follow(`run: pgcm maintenance on ${standby.name}`);
+    assert.doesNotMatch(await follow('run: pgcm config set temp_buffers=12MB'), /in effect/);
+    await follow((await shown('setting-awaits-maintenance')).way_out);
+    await gone('setting-awaits-maintenance', 'setting-not-loaded');
+    assert.deepEqual(await everywhere('temp_buffers'), [await primary.ask('SHOW temp_buffers')]);
   });
 });

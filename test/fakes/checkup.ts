@@ -18,6 +18,7 @@ export function checkupWith(server: Partial<ServerCheckup> = {}, more: Partial<C
       ...{ configErrors: [], pendingRestart: [], settings: [], uncompared: [], weakCommits: [] },
       ...{ readOnly: false, commitsWait: undefined, replayPaused: false, archive: undefined },
       ...{ replays: [], slots: [], denied: [], accessRules: [], logins: [], sessionUses: [] },
+      configured: [],
       checksumFailures: [],
       blockers: [],
       replayBlockers: [],

@@ -26,7 +26,7 @@ const rows: readonly (readonly [Problem, RegExp])[] = [
   [ended('orders-failed', [], { errors }), /^a, b: WHY\. c: OTHER$/],
   [ended('change-stored', [], stored), /^revision 1 is in effect$/],
   [ended('change-stored', [], { ...stored, pending: ['port'], absent: ['c'] }), /is stored\. c gets it when .*\. A restart is needed for port\. Run: pgcm restart --pending$/],
-  [ended('change-stored', ['a', 'b'], { ...stored, inMaintenance: ['c'] }), /^revision 1 is in effect only on a, b\. c is in maintenance, and gets it after: pgcm maintenance off c$/],
+  [ended('change-stored', ['a', 'b'], { ...stored, inMaintenance: ['c'] }), /^revision 1 is stored\. c is in maintenance, and gets it after: pgcm maintenance off c$/],
   [ended('stored-without-restart', [], { revision: 1, why, cause: '' }), /^revision 1 is stored, but no member was restarted: WHY$/],
   [ended('waited-in-vain', [], { until: until('until-answer', 'c'), awaited: '' }), /in vain until there is an answer from c\./],
   [ended('move-would-be-refused', [], { why }), /WHY.*pgcm failover --force$/],

@@ -48,6 +48,9 @@ const server = object({
   ),
   pending_restart: many(object({ name: text, overridden: flag })),
   settings: many(setting),
+  configured: many(
+    object({ name: text, value: text, is_hidden: flag, file: text, needs_restart: flag, is_unloaded: flag }),
+  ),
   uncompared: many(text),
   read_only: flag,
   commits_wait: optionalText,

@@ -3,6 +3,8 @@ import type { Milliseconds } from '../../domain/time.js';
 import type { NodeFacts } from '../node-facts.js';
 import { addressOf, checkupOf, primaryNode, reportOf, valueOf, type Facts } from '../observe.js';
 import { slotFindings } from '../slots.js';
+import { memberIn } from '../../domain/operations/spec.js';
+import { unevenSettings } from './server/settings.js';
 import { supplyFindings } from './server/supplies.js';
 import { asNotice, type Finding } from '../../domain/checks/finding.js';
 import { checkups } from '../../domain/problems/findings/checkups.js';
@@ -47,19 +49,25 @@ function* ofServer(server: ServerCheckup, node: NodeFacts, facts: Facts): Genera
     const found = configuration('config-file-error', name, { ...place, error: foreign(message) });
     yield place.prevents === 'none' ? asNotice(found) : found;
   }
-  yield* pendingRestart(server, node, reportOf(facts, name)?.obeys === true);
+  yield* pendingRestart(server, node, facts);
   if (server.replayPaused) yield checkups('replay-is-paused', name);
   yield* archive(name, server.archive);
   const pages = server.missingHugePages;
   if (pages > 0) yield configuration('huge-pages-missing', name, { pages });
 }
 
-function* pendingRestart(server: ServerCheckup, node: NodeFacts, isNative: boolean): Generator<Finding> {
+function* pendingRestart(server: ServerCheckup, node: NodeFacts, facts: Facts): Generator<Finding> {
+  if (server.pendingRestart.length === 0) return;
+  const isNative = reportOf(facts, node.name)?.obeys === true;
+  const isResting = memberIn(valueOf(facts.coordination)?.spec, node.name).maintenance;
+  const uneven = unevenSettings(facts);
   const runsPostgres = checkupOf(node)?.runsPostgres === true;
   const held = server.pendingRestart.flatMap((one) => (one.overridden && runsPostgres ? one.name : []));
-  const settings = server.pendingRestart.flatMap((one) => (one.overridden ? [] : one.name));
+  const settings = server.pendingRestart.flatMap((one) =>
+    one.overridden || uneven.includes(one.name) ? [] : one.name,
+  );
   if (settings.length > 0)
-    yield configuration('setting-needs-restart', node.name, { settings, isNative, runsPostgres });
+    yield configuration('setting-needs-restart', node.name, { settings, isNative, runsPostgres, isResting });
   if (held.includes('shared_buffers')) yield configuration('shared-buffers-reduced', node.name, { isNative });
   const raised = held.filter((name) => name !== 'shared_buffers');
   if (raised.length > 0)

@@ -306,9 +306,9 @@ export const healthGroup = {
     },
     'settings-differ': {
       means:
-        'Members have different settings, or different values of `sync-mode` or `sync-standbys`. Settings that name the host or that pgcm manages are left out. A text that could contain a password is shown as a checksum.',
+        'Members have different settings, or will after a reload or restart, or have different values of `sync-mode` or `sync-standbys`. Settings that name the host or that pgcm manages are left out. A text that could contain a password is shown as a checksum.',
       risk: 'The database behaves differently after a failover.',
-      cure: 'Unless that is intended, set the same value for all members.',
+      cure: 'Set the same value for all members. If the difference is intended, declare it with `pgcm config set --member`.',
       see: ['troubleshooting.md#the-settings-differ'],
     },
     'weak-commit': {

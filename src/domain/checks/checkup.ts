@@ -46,6 +46,8 @@ export interface ServerCheckup {
   readonly pendingRestart: readonly PendingSetting[];
   /** The settings that are not at their default, except those that differ between members by design. */
   readonly settings: readonly Setting[];
+  /** What the files say about the same settings. Empty if that is not known. */
+  readonly configured: readonly ConfiguredSetting[];
   /** The settings whose real value is not known now. They must not be compared with those of other members. */
   readonly uncompared: readonly string[];
   /** Whether default_transaction_read_only is on for the whole server. */
@@ -152,6 +154,17 @@ export interface Setting {
   readonly name: string;
   /** A text that might contain a secret is replaced by a short checksum. */
   readonly value: string;
+}
+
+/** The line that decides a setting. `value` is spelled as in the file. */
+export interface ConfiguredSetting extends Setting {
+  /** Whether `value` is a checksum. */
+  readonly isHidden: boolean;
+  readonly file: string;
+  /** Whether any new value needs a restart. */
+  readonly needsRestart: boolean;
+  /** Whether a reload seems to be due for this line. */
+  readonly isUnloaded: boolean;
 }
 
 export interface PendingSetting {

@@ -10,10 +10,18 @@ export interface FileSetting {
   readonly line: number;
 }
 
+/** Such a line, and what PostgreSQL knows about its setting. */
+export interface KnownFileSetting extends FileSetting {
+  /** Empty for the setting of a library that is not loaded. */
+  readonly type: string;
+  readonly needsRestart: boolean;
+  readonly isUnloaded: boolean;
+}
+
 export interface FileSettings {
   readonly errors: readonly ConfigError[];
   readonly pending: readonly PendingSetting[];
-  readonly values: ReadonlyMap<string, FileSetting>;
+  readonly values: ReadonlyMap<string, KnownFileSetting>;
 }
 
 /**
@@ -22,7 +30,10 @@ export interface FileSettings {
  */
 const FILE_SETTINGS = `${WITHOUT_LOG}
   SET LOCAL client_min_messages = debug3;
-  SELECT f.sourcefile, f.sourceline, lower(f.name) AS name, f.setting, f.error, s.context, s.source
+  SELECT f.sourcefile, f.sourceline, lower(f.name) AS name, f.setting, f.error, s.context, s.source, s.vartype,
+         s.source IN ('default', 'configuration file') AND s.context <> 'postmaster' AND (
+           s.sourcefile IS DISTINCT FROM f.sourcefile
+           OR s.vartype <> 'bool' AND lower(f.setting) NOT IN (lower(s.setting), lower(current_setting(s.name)))) AS is_unloaded
   FROM pg_file_settings f LEFT JOIN pg_settings s ON lower(s.name) = lower(f.name) ORDER BY f.seqno`;
 
 const NOT_APPLIED = 'setting could not be applied';
@@ -42,11 +53,16 @@ export async function readFileSettings(connection: Connection): Promise<FileSett
   const { rows, notices } = await connection.queryWithNotices(FILE_SETTINGS);
   const errors: ConfigError[] = [];
   const pending: PendingSetting[] = [];
-  const values = new Map<string, FileSetting>();
+  const values = new Map<string, KnownFileSetting>();
   for (const row of rows) {
     const [name, error] = [textOf(row['name']), textOf(row['error'])];
     const place = { file: textOf(row['sourcefile']), line: Number(row['sourceline'] ?? 0) };
-    if (name !== '') values.set(name, { ...place, value: textOf(row['setting']) });
+    const known = {
+      type: textOf(row['vartype']),
+      needsRestart: row['context'] === 'postmaster',
+      isUnloaded: row['is_unloaded'] === true,
+    };
+    if (name !== '') values.set(name, { ...place, ...known, value: textOf(row['setting']) });
     if (error === '' || PER_DATABASE.has(name)) continue;
     const removed = REMOVED.exec(error)?.[1];
     const notice = notices.find(({ message }) =>

@@ -4,7 +4,7 @@ import { textOf, type Connection } from '../client/connection.js';
 import { IS_COPYING } from '../client/slot-conditions.js';
 import { PAUSED_COMMAND } from '../settings/settings.js';
 import { SWITCHES } from '../slots/slot-settings.js';
-import type { FileSetting } from './config-errors.js';
+import type { KnownFileSetting } from './config-errors.js';
 
 /** Settings that name the host, depend on the member's role, or are written by a cluster manager. */
 const PER_MEMBER = new RegExp(
@@ -42,11 +42,9 @@ const SETTINGS = `
  */
 export async function comparableSettings(
   connection: Connection,
-  inFiles: ReadonlyMap<string, FileSetting> | undefined,
-): Promise<Pick<ServerCheckup, 'settings' | 'uncompared'>> {
-  const rows = (await connection.query(SETTINGS)).filter(({ name }) => {
-    return !PER_MEMBER.test(textOf(name)) && !SECRET.test(textOf(name));
-  });
+  inFiles: ReadonlyMap<string, KnownFileSetting> | undefined,
+): Promise<Pick<ServerCheckup, 'settings' | 'configured' | 'uncompared'>> {
+  const rows = (await connection.query(SETTINGS)).filter(({ name }) => isComparable(textOf(name)));
   const settings: Setting[] = [];
   const uncompared: string[] = [];
   for (const row of rows) {
@@ -62,11 +60,27 @@ export async function comparableSettings(
     }
     const value = isHidden ? inFiles?.get(name)?.value : textOf(row['value']);
     if (value === undefined || (isHidden ? value === row['boot_val'] : row['is_default'] === true)) continue;
-    const isShown = row['vartype'] !== 'string' || HARMLESS_TEXT.test(name);
-    settings.push({ name, value: isShown ? value.slice(0, 200) : checksumOf(value) });
+    settings.push({
+      name,
+      value: isShown(name, textOf(row['vartype'])) ? value.slice(0, LONGEST) : checksumOf(value),
+    });
   }
-  return { settings, uncompared };
+  const configured = [...(inFiles ?? [])].flatMap(
+    ([name, { value, type, file, needsRestart, isUnloaded }]) => {
+      if (!isComparable(name) || name.startsWith('pgcm.')) return [];
+      const isHidden = !isShown(name, type) || value.length > LONGEST;
+      return { name, value: isHidden ? checksumOf(value) : value, isHidden, file, needsRestart, isUnloaded };
+    },
+  );
+  return { settings, configured, uncompared };
 }
+
+const LONGEST = 200;
+
+const isComparable = (name: string): boolean => !PER_MEMBER.test(name) && !SECRET.test(name);
+
+const isShown = (name: string, type: string): boolean =>
+  !['string', ''].includes(type) || HARMLESS_TEXT.test(name);
 
 /** Only 16 bits, so that the checksum is of little use for guessing a password. */
 function checksumOf(value: string): string {

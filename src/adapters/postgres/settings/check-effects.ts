@@ -11,11 +11,20 @@ export const SESSIONS = `
   SELECT usename::text AS role, datname::text AS database, host(client_addr) AS address, ssl::text AS tls
   FROM pg_stat_activity LEFT JOIN pg_stat_ssl USING (pid) WHERE backend_type = 'client backend'`;
 
+/** The values for single roles and databases, which win over the files. */
+export const OWN_VALUES = `
+  SELECT lower(split_part(line, '=', 1)) AS name, count(*)::int AS places
+  FROM pg_db_role_setting, unnest(setconfig) AS line WHERE pg_get_userbyid(setrole) !~ '^pgcm' GROUP BY 1`;
+
 /** @param changed the new values of the settings that change */
 export function warningsAbout(
   changed: Values,
   rules: readonly ParsedRule[],
-  { units, sessions }: { readonly units: readonly Row[]; readonly sessions: readonly Row[] },
+  {
+    units,
+    sessions,
+    own = [],
+  }: { readonly units: readonly Row[]; readonly sessions: readonly Row[]; readonly own?: readonly Row[] },
 ): readonly string[] {
   const bare = units.flatMap(({ name, unit }) => {
     const value = changed[textOf(name)] ?? '';
@@ -36,6 +45,11 @@ export function warningsAbout(
   const isScarce = Number(changed['max_connections']) <= sessions.length;
   return [
     ...bare,
+    ...own.flatMap(({ name, places }) =>
+      Object.hasOwn(changed, textOf(name))
+        ? `ALTER ROLE or ALTER DATABASE overrides ${textOf(name)} in ${Number(places)} place(s). To list them, run in psql: \\drds`
+        : [],
+    ),
     ...new Set(rejected),
     ...(isReadOnly ? ['with default_transaction_read_only, the writes of clients fail'] : []),
     ...(isScarce ? ['more connections are open now than max_connections would allow'] : []),

@@ -50,7 +50,7 @@ export const ofWork = findings({
   'member-setting': {
     'member-set-to-maintenance': (_: undefined, name) => [`${name} is in maintenance. To end this, run: pgcm maintenance off ${name}`],
     'member-has-priority-0': (_: undefined, name) => [`${name} has priority 0, so it is never synchronous or promoted. To change this, run: pgcm member set ${name} priority=${MEMBER_DEFAULTS.priority}`],
-    'alter-system-overrides': ({ setting }: { setting: string }, name) => [`on ${name}, ALTER SYSTEM overrides the value of ${setting} from pgcm config. Run there: ALTER SYSTEM RESET ${setting}`],
+    'alter-system-overrides': ({ setting }: { setting: string }, name) => [`on ${name}, ALTER SYSTEM overrides the value of ${setting} from pgcm config. Run there: ALTER SYSTEM RESET ${setting}. Then run: pgcm reload`],
   },
   'notify-off': { 'notify-off-since-restore': () => ['notifications are off, because this cluster was restored from backups',
     'run: pgcm notify setup URL. To do without them, run: pgcm notify off'] },

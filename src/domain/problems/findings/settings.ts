@@ -22,6 +22,33 @@ const describeLogin = ({ user, database, address }: RemoteLogin): string =>
   `${user} from ${address} ${database === '' ? 'for replication' : `to the database ${database}`}`;
 
 const SET_ONE_VALUE = `unless this is intended, set one value on all members, and run there: ${RELOAD}`;
+
+type Differing = { name: string; groups: MembersByValue; isFuture: boolean };
+
+/** `assignment` is a word for a shell. `file` is set if the value is hidden. ALTER SYSTEM has another value on the `resets`. */
+type SettingCure = {
+  source: string;
+  assignment: string;
+  file: string | undefined;
+  needsRestart: boolean;
+  resets: Names;
+};
+
+const differs = ({ name, groups, isFuture }: Differing): string =>
+  `the setting ${name} differs${isFuture ? ' in the files, and is not in effect yet' : ''}: ${spread(groups)}`;
+
+function setForAll({
+  name,
+  source,
+  assignment,
+  file,
+  needsRestart,
+  resets,
+}: Differing & SettingCure): string {
+  const reset = resets.length === 0 ? '' : `run on ${resets.join(', ')}: ALTER SYSTEM RESET ${name}. Then `;
+  return `to give all members the value of ${source}${file === undefined ? '' : `, which is in ${file}`}, ${reset}run: pgcm config set ${assignment}${needsRestart ? ' --restart' : ''}`;
+}
+
 const MOST_PLACES = 10;
 
 /** The configuration of a member, and how it differs from that of the others. */
@@ -32,8 +59,8 @@ export const configuration = findings({
   'read-only': { 'standby-read-only': (v: { isInSpec: boolean }) => ['as the primary, this member would refuse writes, because default_transaction_read_only is on',
     adviceForReadOnly(v.isInSpec)] },
   'pending-restart': {
-    'setting-needs-restart': (v: { settings: Names; isNative: boolean; runsPostgres: boolean }) => [`PostgreSQL must be restarted to use the new value of ${v.settings.join(', ')}`,
-      v.isNative ? RESTART_PENDING
+    'setting-needs-restart': (v: { settings: Names; isNative: boolean; runsPostgres: boolean; isResting: boolean }, member) => [`PostgreSQL must be restarted to use the new value of ${v.settings.join(', ')}`,
+      v.isNative ? `${v.isResting ? `run: pgcm maintenance off ${member}. Then ` : ''}${RESTART_PENDING}`
         : `on the primary, first run: pgcm failover; to restart a standby, ${v.runsPostgres ? 'stop it with pg_ctl stop, and it is started again' : 'use the cluster manager'}`],
     'shared-buffers-reduced': (v: { isNative: boolean }) => ['shared_buffers was too large for the memory of this host, so pgcm has started PostgreSQL with less',
       v.isNative ? RESTART_PENDING : 'add memory, or lower the value, as pgcm config tune does. Then restart this member'],
@@ -47,7 +74,11 @@ export const configuration = findings({
   'settings-differ': {
     'option-differs': (v: { name: string; groups: MembersByValue }) => [`pgcm's option ${v.name} differs: ${spread(v.groups)}`,
       "set one value in pgcm's configuration on all members, and run there: systemctl restart pgcm-supervise"],
-    'setting-differs': (v: { name: string; groups: MembersByValue }) => [`the setting ${v.name} differs: ${spread(v.groups)}`, SET_ONE_VALUE],
+    'setting-differs': (v: Differing) => [differs(v), SET_ONE_VALUE],
+    'setting-differs-outside-spec': (v: Differing & SettingCure) => [differs(v), setForAll(v)],
+    'setting-awaits-maintenance': (v: Differing & { resting: Names }) => [`${differs(v)}. A member in maintenance gets no change from pgcm config`,
+      `run: ${v.resting.map((member) => `pgcm maintenance off ${member}`).join('; ')}`],
+    'setting-not-loaded': (v: Differing) => [differs(v), 'pgcm config sets it, so wait a moment. If this stays, run: pgcm reload'],
     'more-settings-differ': (v: { names: Names }) => [`these settings differ, too: ${v.names.join(', ')}`, SET_ONE_VALUE],
   },
   'weak-commit': { 'synchronous-commit-weak': ({ places }: { places: Names }) => [`synchronous_commit is ${some(places, MOST_PLACES, ', and in')}${places.length > MOST_PLACES ? ' places' : ''}: a failover can lose such commits`,

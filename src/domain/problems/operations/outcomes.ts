@@ -79,10 +79,9 @@ export const ended = problems({
   'change-on-trial': (one: Warnings, members) => [`${members === '' ? 'the change is valid' : `trying the change on ${members}`}${warningsText(one)}`],
   'change-undone': ({ why }: Why) => [`${why.text}. All members keep their settings`],
   'change-failed': ({ revision, why }: Stored & Why) => [`revision ${revision} is stored, but failed on ${why.text}`],
-  'change-stored': (one: Stored & PendingSettings & Lacking, members) => {
+  'change-stored': (one: Stored & PendingSettings & Lacking) => {
     const lacks = whoLacks(one, 'it');
-    const isInEffect = one.pending.length === 0 && (lacks === '' || members !== '');
-    const state = isInEffect ? `in effect${lacks && ` only on ${members}`}` : 'stored';
+    const state = one.pending.length === 0 && lacks === '' ? 'in effect' : 'stored';
     return [sentences(`revision ${one.revision} is ${state}`, lacks, restartAdvice(one))];
   },
   'restart-behind-job': ({ job }: Job) => [`${job.text}. Then run: pgcm restart --pending`],

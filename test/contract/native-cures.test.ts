@@ -182,6 +182,15 @@ describe('ordinary faults, and the commands that status gives for them', () => {
     await gone('setting-differs-outside-spec');
   });
 
+  it('a change names the roles that keep their own value', async () => {
+    const [primary] = await roles();
+    await primary.ask(`CREATE ROLE reports; ALTER ROLE reports SET cpu_tuple_cost = 0.5`);
+    assert.match(
+      await follow('run: pgcm config set cpu_tuple_cost=0.02'),
+      /ALTER ROLE .* overrides cpu_tuple_cost/,
+    );
+  });
+
   it('a member in maintenance lacks a new value, and gets it with the advice', async () => {
     const [primary, standby] = await roles();
     await follow(`run: pgcm maintenance on ${standby.name}`);

@@ -10,7 +10,7 @@ const rejectsRest = rule('host', 'app', 'reject');
 
 function isWarned(rules: ReturnType<typeof rule>[], tls: boolean): boolean {
   const sessions = [{ role: 'app', database: 'shop', address: '10.0.0.4', tls: String(tls) }];
-  return warningsAbout({}, rules, { units: [], sessions }).length > 0;
+  return warningsAbout({}, rules, { units: [], sessions, own: [] }).length > 0;
 }
 
 describe('the warning that a rule rejects a connected role', () => {

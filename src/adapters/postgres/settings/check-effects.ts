@@ -23,8 +23,8 @@ export function warningsAbout(
   {
     units,
     sessions,
-    own = [],
-  }: { readonly units: readonly Row[]; readonly sessions: readonly Row[]; readonly own?: readonly Row[] },
+    own,
+  }: { readonly units: readonly Row[]; readonly sessions: readonly Row[]; readonly own: readonly Row[] },
 ): readonly string[] {
   const bare = units.flatMap(({ name, unit }) => {
     const value = changed[textOf(name)] ?? '';

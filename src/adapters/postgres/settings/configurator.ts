@@ -12,7 +12,7 @@ import { editable } from '../../../util/files/editable-text.js';
 import { nextStart, type NextStart } from '../checkup/server-checkup.js';
 import { textOf, withConnection, queryOnce, type Row } from '../client/connection.js';
 import { withOwnArchive } from '../archive/backup-archive.js';
-import { SESSIONS, UNITS, warningsAbout } from './check-effects.js';
+import { OWN_VALUES, SESSIONS, UNITS, warningsAbout } from './check-effects.js';
 import {
   KNOWN_NAMES,
   lockout,
@@ -93,7 +93,11 @@ export class PostgresConfigurator implements Configurator {
     const options = this.#options;
     const wanted = withOwnArchive(options, given);
     const changed = changedNames((await storedSettings(options))?.settings ?? {}, wanted.settings);
-    const hidden = (await this.overridden(wanted)).filter((name) => changed.includes(name));
+    // The same value is no obstacle: so one member's ALTER SYSTEM can become the value of all.
+    const altered = await readSettings(options.dataDirectory);
+    const hidden = (await this.overridden(wanted)).filter(
+      (name) => changed.includes(name) && altered[name] !== wanted.settings[name],
+    );
     if (hidden.length > 0) {
       const reset = hidden.map((name) => `ALTER SYSTEM RESET ${name};`).join(' ');
       throw new PgcmError(
@@ -105,9 +109,9 @@ export class PostgresConfigurator implements Configurator {
     const ofData = changed.filter((name) => DATA_SETTINGS.includes(name));
     await this.#checkData(await checkSettings(options, wanted.settings, signal, ofData), signal);
     const rules = await this.#checkRules(wanted.hba, addresses, signal);
-    const [{ stdout }, [units = [], sessions = [], known = []]] = await Promise.all([
+    const [{ stdout }, [units = [], sessions = [], known = [], own = []]] = await Promise.all([
       run(options, ['postgres', '--describe-config'], signal),
-      this.#rowsOf([UNITS, SESSIONS, KNOWN_NAMES], signal),
+      this.#rowsOf([UNITS, SESSIONS, KNOWN_NAMES, OWN_VALUES], signal),
     ]);
     const atStart = stdout.split('\n').map((line) => line.toLowerCase().split('\t'));
     const values = Object.fromEntries(
@@ -117,7 +121,7 @@ export class PostgresConfigurator implements Configurator {
       pending: changed.filter((name) =>
         atStart.some(([one, context]) => one === name && context === 'postmaster'),
       ),
-      warnings: [...unknownNames(rules, known[0]), ...warningsAbout(values, rules, { units, sessions })],
+      warnings: [...unknownNames(rules, known[0]), ...warningsAbout(values, rules, { units, sessions, own })],
     };
   }
 

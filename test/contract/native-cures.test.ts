@@ -199,4 +199,20 @@ describe('ordinary faults, and the commands that status gives for them', () => {
     await gone('setting-awaits-maintenance', 'setting-not-loaded');
     assert.deepEqual(await everywhere('temp_buffers'), [await primary.ask('SHOW temp_buffers')]);
   });
+
+  it('an index that a switchover has interrupted is named on the new primary', async () => {
+    const [primary, standby] = await roles();
+    await primary.ask('CREATE TABLE orders (id int)');
+    const holder = primary.client();
+    await holder.on('error', () => undefined).connect();
+    await holder.query('BEGIN; INSERT INTO orders VALUES (1)');
+    const building = assert.rejects(primary.ask('CREATE INDEX CONCURRENTLY ON orders (id)'));
+    await eventually(async () => (await primary.ask('SELECT bool_and(indisvalid) FROM pg_index')) === false);
+    await cluster.move(standby);
+    await building;
+    await holder.end();
+    const { way_out: next } = await shown('work-left-behind');
+    await standby.ask(next.split(`on ${standby.name}: `)[1] ?? assert.fail(next));
+    await gone('work-left-behind');
+  });
 });

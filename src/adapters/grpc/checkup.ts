@@ -3,6 +3,7 @@ import {
   blockerKinds,
   holderKinds,
   idKinds,
+  leftoverKinds,
   supplyKinds,
   type Checkup,
   type UnloggedTables,
@@ -104,6 +105,7 @@ const server = object({
   ),
   clients: many(object({ ...client, pids: many(integer) })),
   missing_huge_pages: integer,
+  md5_roles: many(text),
   session_uses: many(
     object({
       pid: integer,
@@ -125,6 +127,10 @@ export const checkupMessage: z.ZodType<Checkup> = object({
   spool: queue,
   server: optional(server),
   failure: optionalText,
+  leftovers: many(
+    object({ kind: oneOf(leftoverKinds, 'unknown'), database: text, name: statement, parent: statement }),
+  ),
+  standby_user: optionalText,
   receiver_error: optionalText,
   supplies: many(object({ of: oneOf(supplyKinds, 'unknown'), place: text, used: integer, limit: integer })),
 });

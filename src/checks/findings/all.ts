@@ -48,6 +48,8 @@ import {
   proxyFindings,
   vanishedFindings,
 } from './proxies.js';
+import { leftoverFindings } from './server/leftovers.js';
+import { md5Findings } from './server/roles.js';
 import { servingFindings } from './serving.js';
 import { chooseTarget, standbyFindings, type TargetOptions } from './standbys.js';
 import { blockerFindings, type BlockerOptions } from './transactions.js';
@@ -183,6 +185,7 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     ...badBackupFindings(facts),
     ...careFindings(facts),
     ...twinFindings(facts),
+    ...facts.nodes.flatMap((node) => [...leftoverFindings(node), ...md5Findings(node)]),
     ...notifyFindings(valueOf(facts.coordination)?.notify, valueOf(facts.coordination)?.isNotifyUndecided),
   ].flatMap((one): readonly Finding[] => {
     const { status } = rowOf(one.kind);

@@ -149,6 +149,25 @@ export const healthGroup = {
       risk: 'At the limit, logins and queries fail.',
       cure: 'End what uses so many, or raise the limit as the finding says.',
     },
+    'go-live': {
+      means:
+        'A native cluster has had no switchover or no failover, no verified backup, or has no notifications. The note ends after 30 days.',
+      risk: 'The first real failure would be the first test.',
+      cure: 'Do the steps that the note lists.',
+      see: ['start.md#before-you-go-live'],
+    },
+    'old-password-hash': {
+      means: 'A role has an md5 password, as after the load of an old dump.',
+      risk: 'It cannot log in through PgBouncer.',
+      cure: 'Set the password again, with the command in the finding.',
+      see: ['security.md#roles-with-md5-passwords'],
+    },
+    'left-behind': {
+      means:
+        'Interrupted work has left an invalid index or database, a half detached partition, disabled foreign keys, or the trigger of pg_repack. A checkup starts the search after each promotion, and otherwise at most every 10 minutes. The next one has the result.',
+      risk: 'Writes are slower, a table grows, or rows go unchecked.',
+      cure: 'Run the statement in the finding, and then repeat the work.',
+    },
     'clients-shut-out': {
       means: 'A proxy cannot connect or log in to this member.',
       risk: 'Its clients fail while this member is the primary.',

@@ -31,6 +31,7 @@ export function localDoctor({ config, tls, build }: Given, runsPostgres: boolean
     login: () => Promise.resolve(login),
     dataDirectory,
     receiverError: runsPostgres ? () => whyNoStream({ dataDirectory, logFile }) : undefined,
+    standbyUser: runsPostgres ? config['standby-user'] : undefined,
     folders: runsPostgres ? [config['agent-state-dir']] : [],
     spool: runsPostgres ? (signal) => spoolIn(config['agent-state-dir'], signal) : undefined,
   });

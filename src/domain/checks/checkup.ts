@@ -5,6 +5,7 @@ import type { ReplayBlocker } from '../replication/replay-blockers.js';
 import type { SessionUse } from '../routing/session-use.js';
 import type { Milliseconds } from '../time.js';
 import type { OpenTransaction } from './open-transaction.js';
+import type { Statement } from './statements.js';
 
 /**
  * What a member finds out about its configuration, disks, WAL archive and slots. These are plain facts:
@@ -25,6 +26,10 @@ export interface Checkup {
   /** Why `server` is undefined. */
   readonly failure: string | undefined;
   readonly supplies: readonly Supply[];
+  /** Only a primary that pgcm runs looks for them. */
+  readonly leftovers: readonly Leftover[];
+  /** The role with which the members log in to each other. Only if pgcm runs PostgreSQL. */
+  readonly standbyUser: string | undefined;
   /** Why a standby does not stream, from PostgreSQL's log. Only if pgcm runs PostgreSQL. */
   readonly receiverError: string | undefined;
 }
@@ -37,6 +42,26 @@ export interface Supply {
   readonly used: number;
   readonly limit: number;
 }
+
+/** What work has left behind that commits on its way, and was interrupted. */
+export interface Leftover {
+  readonly kind: (typeof leftoverKinds)[number];
+  readonly database: string;
+  /** Quoted for SQL. An application host does not get these names. */
+  readonly name: Statement;
+  /** The table of which `name` is a partition. */
+  readonly parent: Statement;
+}
+
+export const leftoverKinds = [
+  'invalid-index',
+  'spare-index',
+  'half-detached',
+  'invalid-database',
+  'disabled-triggers',
+  'repack-trigger',
+  'unknown',
+] as const;
 
 export const supplyKinds = ['inodes', 'open-files', 'processes', 'multixact-members', 'unknown'] as const;
 
@@ -82,6 +107,8 @@ export interface ServerCheckup {
   readonly clients: readonly ClientGroup[];
   /** How many huge pages a server with large buffers would use, if it got none at its start. Otherwise 0. */
   readonly missingHugePages: number;
+  /** The first roles that an md5 password keeps out of PgBouncer, quoted for SQL. Only on a primary that pgcm runs. */
+  readonly md5Roles: readonly string[];
 }
 
 /** How many IDs PostgreSQL has assigned since the oldest one that VACUUM has not frozen. */

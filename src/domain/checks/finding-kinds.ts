@@ -98,6 +98,9 @@ export const findingKinds = {
   // Configuration
   'config-error': { status: 'problem', switchover: 'overridable', alert: 'critical' },
   'hba-refuses': { status: 'needed', switchover: 'target', alert: 'critical' },
+  'old-password-hash': { status: 'note' },
+  'left-behind': { status: 'note' },
+  'go-live': { status: 'note' },
   'hba-differs': { status: 'note', switchover: 'notice' },
   'pending-restart': { status: 'note', switchover: 'notice' },
   'settings-differ': { status: 'note', switchover: 'notice' },

@@ -5,6 +5,7 @@ import type {
   Checkup,
   Disk,
   Doctor,
+  Leftover,
   Supply,
   UnloggedTables,
 } from '../../../domain/checks/checkup.js';
@@ -13,6 +14,7 @@ import type { Limit } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { SharedQuestions } from '../../../util/tasks/shared-questions.js';
 import type { PostgresOptions } from '../client/connection.js';
+import { LeftoverSearch } from './leftovers.js';
 import { checkServer } from './server-checkup.js';
 import { hostSupplies } from './supplies.js';
 import { unloggedTables } from './unlogged.js';
@@ -25,6 +27,7 @@ export interface DoctorOptions extends Pick<Checkup, 'build' | 'runsPostgres' | 
   readonly dataDirectory: string | undefined;
   /** The other folders that this member writes to. */
   readonly folders?: readonly string[];
+  readonly standbyUser?: string | undefined;
   readonly receiverError?: (() => Promise<string | undefined>) | undefined;
   readonly spool?: ((signal: AbortSignal) => Promise<ArchiveQueue>) | undefined;
 }
@@ -34,6 +37,7 @@ export class PostgresDoctor implements Doctor {
   readonly #options: DoctorOptions;
   /** A call to a hanging disk blocks one of Node's few threads. So no call begins before the last one has ended. */
   readonly #questions = new SharedQuestions();
+  readonly #search = new LeftoverSearch();
 
   constructor(options: DoctorOptions) {
     this.#options = options;
@@ -70,11 +74,16 @@ export class PostgresDoctor implements Doctor {
       ))
         ? ask("PostgreSQL's log", receiverError)
         : undefined;
-    const [answer, measured, queue, logged] = await Promise.allSettled([
+    const search = async (): Promise<readonly Leftover[]> => {
+      const { timeline } = await asking;
+      return timeline === undefined ? [] : this.#search.leftovers(await login(signal), timeline);
+    };
+    const [answer, measured, queue, logged, left] = await Promise.allSettled([
       asking,
       measure(),
       spool && ask('the WAL files that wait for the archive', spool),
       readLog(),
+      search(),
     ]);
     const [disks, supplies] = measured.status === 'fulfilled' ? measured.value : [[], []];
     return {
@@ -83,6 +92,8 @@ export class PostgresDoctor implements Doctor {
       options,
       disks,
       supplies: [...supplies, ...(answer.status === 'fulfilled' ? answer.value.supplies : [])],
+      leftovers: left.status === 'fulfilled' ? left.value : [],
+      standbyUser: this.#options.standbyUser,
       receiverError: logged.status === 'fulfilled' ? logged.value : undefined,
       spool: queue.status === 'fulfilled' ? queue.value : undefined,
       server: answer.status === 'fulfilled' ? answer.value.server : undefined,

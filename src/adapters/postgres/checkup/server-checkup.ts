@@ -20,11 +20,13 @@ import { sessionUses } from './session-uses.js';
 import { comparableSettings } from './settings.js';
 import { nextLibraries } from '../process/program-copy.js';
 import { replayBlockers } from '../promotion/replay-conflicts.js';
+import { md5Roles } from '../roles/md5-roles.js';
 import { lockBlockers } from './lock-blockers.js';
 
 const STATE = `
-  SELECT current_setting('server_version_num')::int AS version, pg_is_in_recovery() AS is_standby,
+  SELECT current_setting('server_version_num')::int AS version,
          pg_is_in_recovery() AND (pg_stat_get_wal_receiver()).status IS DISTINCT FROM 'streaming' AS lacks_stream,
+         CASE WHEN NOT pg_is_in_recovery() THEN left(pg_walfile_name(pg_current_wal_lsn()), 8) END AS timeline,
          current_setting('data_directory') AS data, current_setting('hba_file') AS hba,
          current_setting('ident_file') AS ident,
          current_setting('archive_mode') = 'always'
@@ -42,6 +44,8 @@ export interface ServerAnswer {
   readonly supplies: readonly Supply[];
   /** Whether this is a standby that receives no WAL. */
   readonly lacksStream: boolean;
+  /** Only of a primary that pgcm runs. */
+  readonly timeline: string | undefined;
 }
 
 /**
@@ -73,6 +77,8 @@ export function checkServer(
       Number(state['version']) < 150_000
         ? []
         : await ifAllowed('pg_ident_file_mappings', identErrors(connection, textOf(state['ident'])));
+    // The standbys have the same data, and only a superuser may read some of it.
+    const isOwnPrimary = isChild && state['timeline'] !== null;
     const server: ServerCheckup = {
       configErrors: [files?.errors, atStart, hba, ident].flatMap(
         (found) => found?.slice(0, MOST_ERRORS) ?? [],
@@ -100,13 +106,13 @@ export function checkServer(
       idAges: (await ifAllowed('pg_database', idAges(connection, Number(state['version'])))) ?? [],
       horizonHolders: (await ifAllowed('pg_prepared_xacts', horizonHolders(connection))) ?? [],
       clients: await clients(connection),
+      md5Roles: (isOwnPrimary && (await ifAllowed('pg_authid', md5Roles(connection)))) || [],
       missingHugePages: options.socketDir.startsWith('/') ? await missingHugePages(connection) : 0,
     };
-    // The standbys have the same data, and only a superuser may read this.
-    const isOwnPrimary = isChild && state['is_standby'] !== true;
     const members = isOwnPrimary && multixactMembers(connection, Number(state['version']));
     const supplies = (members && (await ifAllowed('pg_read_binary_file', members))) || [];
-    return { server, dataDirectory, supplies, lacksStream: state['lacks_stream'] === true };
+    const timeline = isOwnPrimary ? textOf(state['timeline']) : undefined;
+    return { server, dataDirectory, supplies, timeline, lacksStream: state['lacks_stream'] === true };
   });
 }
 

@@ -33,6 +33,7 @@ import type { HostCertificate } from '../domain/operations/upkeep.js';
 import { allCertificates, expiryProblems, missingSiteCertificates } from './certificate-ends.js';
 import { rowOf } from '../domain/checks/finding-kinds.js';
 import { judge, type ClusterVerdict, type HealthVerdict } from '../domain/checks/verdict.js';
+import { goLiveFindings } from './circumstances/go-live.js';
 import { onRunningHost } from './circumstances/running-hosts.js';
 import { duringMove } from './during-move.js';
 import type { MoveIn } from '../domain/move/move-in.js';
@@ -176,7 +177,7 @@ export async function clusterStatus(
   now: () => Date,
   signal: AbortSignal,
 ): Promise<ClusterStatus> {
-  const [{ facts, findings }, move, returned = [], vip = [], entries = []] = await Promise.all([
+  const [{ facts, findings }, move, returned = [], vip = [], entries] = await Promise.all([
     observeUntilSettled(sources, timeouts, now, signal),
     ask(sources.moveIn, 'etcd', timeouts.etcd, signal).then(valueOf),
     ask(sources.returned, 'etcd', timeouts.etcd, signal).then(valueOf),
@@ -198,6 +199,7 @@ export async function clusterStatus(
   const all = [
     ...operationNotes(known),
     ...backups.notes,
+    ...goLiveFindings(facts, entries, backups.picture, now()),
     ...awaitedTransactions(facts),
     ...duringPromotion(
       findings.map((one) =>
@@ -212,7 +214,7 @@ export async function clusterStatus(
     ...backups.problems,
     ...gapsIn(facts),
     ...pausedHostFindings(
-      entries,
+      entries ?? [],
       now(),
       known.spec?.silenceTimeout ?? valueOf(facts.topology)?.silenceTimeout,
     ),

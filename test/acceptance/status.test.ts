@@ -48,13 +48,13 @@ describe('pgcm status and pgcm history on a real cluster', () => {
     }
     assert.deepEqual(json.proxies?.map(({ id }) => id).sort(), [...cluster.bouncers].sort());
     const { stdout } = await pgcm('status');
-    // Debian 12's own PgBouncer gets a note, and so does a cluster without backups.
+    // Debian 12's own PgBouncer gets a note, and so does a new cluster without backups.
     // So does the first server of the playground, because pg_ctl has started it.
     // A note stays on one line, so that it can be searched for.
     for (const note of json.notes)
       assert.match(
         note,
-        /cannot pool prepared statements|^pgcm makes no backups|^pg01: PostgreSQL runs from the files/,
+        /cannot pool prepared statements|^pgcm makes no backups|^before you go live|^pg01: PostgreSQL runs from the files/,
       );
     const lines = stdout.split('\n').filter((line) => !line.startsWith('Note '));
     assert.match(stdout, new RegExp(`^All is well\\. ${primary} is the primary`));

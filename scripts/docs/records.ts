@@ -21,6 +21,7 @@ import { enrolment, removal } from '../../src/adapters/etcd/stores/hosts/host-st
 import { hostLogin } from '../../src/adapters/etcd/stores/hosts/login-store.js';
 import { lockHolder } from '../../src/adapters/etcd/stores/switchover/lock-key.js';
 import { clientsRequest } from '../../src/adapters/etcd/stores/cluster/client-requests.js';
+import { clientsDocument, logsDocument } from '../../src/cli/inspect/json.js';
 import { nodeState } from '../../src/adapters/etcd/stores/cluster/node-registration.js';
 import {
   clusterSpec,
@@ -370,6 +371,18 @@ export const allRecords: readonly RecordEntry[] = [
     where: 'pgcm history --json',
     about: 'The switchovers, and the other events.',
     record: history,
+  },
+  {
+    title: 'The clients',
+    where: 'pgcm clients --json',
+    about: 'One item for each connection.',
+    record: clientsDocument,
+  },
+  {
+    title: 'The logs',
+    where: 'pgcm logs --json',
+    about: 'The entries of all members.',
+    record: logsDocument,
   },
   {
     title: 'A token',

@@ -8,6 +8,7 @@ import { showLive } from '../terminal/live.js';
 import { plainUpTo, LONGEST_ENTRY } from '../text/format.js';
 import { allClients, type AllClients } from './all-clients.js';
 import { byUrgency, clientFilter, clientLines } from './client-table.js';
+import { clientsDocument } from './json.js';
 import { describeGap, requireNative } from './members.js';
 
 /** A silent host must not hold up the live view. */
@@ -53,7 +54,5 @@ const statusOf = ({ gaps }: AllClients): number => (gaps.length === 0 ? 0 : 1);
 const gapLines = ({ gaps }: AllClients): readonly Line[] =>
   gaps.map((gap) => ({ text: plainUpTo(LONGEST_ENTRY, describeGap(gap)), tone: 'bad' }));
 
-function clientsJson({ clients, gaps }: AllClients): string {
-  const rows = clients.map(({ elapsed, ...client }) => ({ ...client, elapsed_ms: elapsed }));
-  return JSON.stringify({ complete: gaps.length === 0, missing: gaps, clients: rows });
-}
+const clientsJson = ({ clients, gaps }: AllClients): string =>
+  clientsDocument.serialise({ complete: gaps.length === 0, missing: gaps, clients });

@@ -7,6 +7,7 @@ import { formatOffset, localZone } from '../../util/text/zones.js';
 import { connected } from '../connected.js';
 import type { Command } from '../context.js';
 import { LONGEST_ENTRY, plainUpTo } from '../text/format.js';
+import { logsDocument } from './json.js';
 import { parseSpan } from './log-span.js';
 import { askMember, describeGap, listMembers, requireNative, type Gap } from './members.js';
 
@@ -51,13 +52,8 @@ export const run: Command<'logs'> = async ({ config, words = [], signal, stdout,
   );
   const missing = [...listed.gaps, ...gaps];
   if (config.json) {
-    const rows = entries.map(({ at, member, source, text }) => ({
-      at: new Date(at).toISOString(),
-      member,
-      source,
-      text,
-    }));
-    stdout.write(`${JSON.stringify({ complete: missing.length === 0, missing, entries: rows })}\n`);
+    const rows = entries.map((entry) => ({ ...entry, at: new Date(entry.at).toISOString() }));
+    stdout.write(`${logsDocument.serialise({ complete: missing.length === 0, missing, entries: rows })}\n`);
   } else stdout.write(logText(entries));
   for (const gap of missing) stderr.write(`${plainUpTo(LONGEST_ENTRY, describeGap(gap))}\n`);
   return missing.length === 0 ? 0 : 1;
@@ -80,7 +76,7 @@ function shownTime(at: number): string {
 }
 
 /** Further lines of an entry are indented, so that none can pass for an entry. */
-export function logText(entries: readonly MemberEntry[]): string {
+function logText(entries: readonly MemberEntry[]): string {
   const width = entries.reduce((most, { member }) => Math.max(most, member.length), 0);
   return entries
     .map(({ at, member, source, text }) => {

@@ -125,7 +125,7 @@ describe('a cluster from the playbook and the apt repository', () => {
       lost.map((line) => /^(?:# )?([\w-]+)/.exec(line)?.[1]),
       ['Revision', 'silence-timeout', 'hba', 'work_mem', 'revision', 'checksum'],
     );
-    assert.match(applied, /^silence-timeout = "10s"$[^]*"hostssl shop .*\n.*reject"[^]*%u@%d "$/m);
+    assert.match(applied, /^silence-timeout = "10s"$[^]*"hostssl shop .*\n.*reject"[^]*app=%a "$/m);
     assert.deepEqual(unchangedIn(await play()), names.toSorted());
     assert.equal(await list(), applied);
 

@@ -116,6 +116,14 @@ describe("reading PostgreSQL's log", () => {
     assert.deepEqual(seconds(await read(0, 9, { zone: 'America/Chicago' })), [1, 2, 3, 4, 5]);
   });
 
+  it("keeps the postmaster's lines beside a collector's file that is cut", async () => {
+    put('current_logfiles', 'stderr collected.log\n');
+    put('collected.log', lines(0, 3_000, 'x'.repeat(900)), 3_000);
+    put('pg.log', `${stamp(2_900)} [1] FATAL:  early\n`, 2_900);
+    const found = await read();
+    assert.ok(found.cutAt !== undefined && texts(found).includes('[1] FATAL:  early'));
+  });
+
   it('says so if there are no times, no file, or only syslog', async () => {
     assert.equal((await read()).problems.length, 1);
     put('pg.log', `[1] LOG:  interrupted at ${stamp(1)}\n`);

@@ -26,6 +26,9 @@ export const MOST_LOG_BYTES = 1_024 ** 2;
 export const MOST_LOG_ENTRIES = 4_000;
 export const LONGEST_LOG_ENTRY = 8_000;
 
+const latest = (times: readonly number[]): number | undefined =>
+  times.length > 0 ? Math.max(...times) : undefined;
+
 /** Keeps the newest entries of one log, and shortens the long ones. @param cutAt if the reader has left out older ones */
 export function excerptOf(
   all: readonly LogEntry[],
@@ -38,7 +41,8 @@ export function excerptOf(
     const rest = surplus > 0 ? ` [${surplus} more characters]` : '';
     return { ...entry, text: entry.text.slice(0, LONGEST_LOG_ENTRY).toWellFormed() + rest };
   });
-  return { entries, cutAt: sorted.at(-MOST_LOG_ENTRIES - 1)?.at ?? cutAt, problems };
+  const cuts = [sorted.at(-MOST_LOG_ENTRIES - 1)?.at ?? [], cutAt ?? []].flat();
+  return { entries, cutAt: latest(cuts), problems };
 }
 
 export function mergeExcerpts<T extends LogEntry>(
@@ -47,7 +51,7 @@ export function mergeExcerpts<T extends LogEntry>(
   const cuts = parts.flatMap(({ cutAt }) => cutAt ?? []);
   return {
     entries: parts.flatMap((part): readonly T[] => part.entries).sort((a, b) => a.at - b.at),
-    cutAt: cuts.length > 0 ? Math.max(...cuts) : undefined,
+    cutAt: latest(cuts),
     problems: parts.flatMap(({ problems }) => problems),
   };
 }

@@ -115,11 +115,8 @@ const csvlog: LogFormat = (log, clock) =>
 /** By the names of log_destination. The first is the least ambiguous. */
 export const logFormats = { jsonlog, csvlog, stderr } as const;
 
-/** An entry without a time gets that of the entry before it. The first ones, which may be incomplete, get that of the next. */
-export function dated(entries: readonly ReadEntry[]): readonly LogEntry[] {
-  let last = entries.find(({ at }) => at !== undefined)?.at;
-  return entries.flatMap(({ at, text }) => {
-    last = at ?? last;
-    return last === undefined ? [] : [{ at: last, source: 'postgres', text }];
-  });
+/** An entry without a time gets that of the entry before it, or else `start`. */
+export function dated(entries: readonly ReadEntry[], start: number): readonly LogEntry[] {
+  let last = start;
+  return entries.map(({ at, text }) => ({ at: (last = at ?? last), source: 'postgres', text }));
 }

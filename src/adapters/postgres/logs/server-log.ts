@@ -27,6 +27,9 @@ interface LogFile {
   readonly changed: number;
 }
 
+/** The time of a file is coarser than that of a line. */
+const MTIME_SLACK = 2_000;
+
 /** What PostgreSQL has logged in a span of time, also into rotated files. A failure is part of the result. */
 export async function readServerLog(log: ServerLog, span: LogSpan, signal: AbortSignal): Promise<LogExcerpt> {
   const clock = new LogClock(log.zone);
@@ -38,28 +41,41 @@ export async function readServerLog(log: ServerLog, span: LogSpan, signal: Abort
     (error: unknown): undefined =>
       void problems.push(`${path}: ${describeError(error)}`);
   let entries: readonly LogEntry[] = [];
-  let room = MOST_LOG_BYTES;
-  for (const { path, format, changed } of (await filesOf(log).catch(failed("PostgreSQL's log"))) ?? []) {
-    // A file's time is coarser than that of a line.
-    if (changed < span.since - 2_000) break;
-    const timeIn = (text: string): number | undefined =>
-      format(text.slice(text.indexOf('\n') + 1), clock).find(({ at }) => at !== undefined)?.at;
-    const most = Math.max(room, MOST_LOG_BYTES / 4);
-    const window = await readWindow(path, { ...span, timeIn, most }, signal).catch(failed(path));
-    if (window === undefined) continue;
-    const read = format(window.bytes.toString(), clock).slice(
-      window.isFromStart || format !== logFormats.stderr ? 0 : 1,
-    );
-    const all = dated(read);
-    if (all.length === 0 && read.length > 0) problems.push(`${path} has no times. Add %m to log_line_prefix`);
-    const wanted = all.filter(({ at }) => at >= span.since && at <= span.until);
-    entries = [...wanted, ...entries];
-    room -= wanted.reduce((sum, { text }) => sum + text.length, 0);
-    const first = all[0]?.at ?? changed;
-    if ((window.isCut && first >= span.since) || room <= 0)
-      return excerptOf(entries, Math.min(span.until, first), problems);
+  let [room, cutAt]: [number, number | undefined] = [MOST_LOG_BYTES, undefined];
+  for (const file of (await filesOf(log).catch(failed("PostgreSQL's log"))) ?? []) {
+    if (file.changed + MTIME_SLACK < span.since) break;
+    if (room <= 0) cutAt ??= entries[0]?.at;
+    // The postmaster's file and the collector's overlap in time, so a cut in one does not end the search.
+    const since: number = cutAt ?? span.since;
+    if (file.changed + MTIME_SLACK < since) break;
+    const part = { since, until: span.until, most: Math.max(room, MOST_LOG_BYTES / 4) };
+    const found = await entriesOf(file, part, clock, signal).catch(failed(file.path));
+    entries = [...(found?.entries ?? []), ...entries];
+    room -= found?.entries.reduce((sum, { text }) => sum + text.length, 0) ?? 0;
+    cutAt = found?.cutAt ?? cutAt;
   }
-  return excerptOf(entries, undefined, problems);
+  return excerptOf(entries, cutAt, problems);
+}
+
+async function entriesOf(
+  { path, format, changed }: LogFile,
+  part: LogSpan & { readonly most: number },
+  clock: LogClock,
+  signal: AbortSignal,
+): Promise<Omit<LogExcerpt, 'problems'>> {
+  const timeIn = (text: string): number | undefined =>
+    format(text.slice(text.indexOf('\n') + 1), clock).find(({ at }) => at !== undefined)?.at;
+  const { bytes, isFromStart, isCut } = await readWindow(path, { ...part, timeIn }, signal);
+  // The other formats skip an incomplete first entry themselves.
+  const read = format(bytes.toString(), clock).slice(isFromStart || format !== logFormats.stderr ? 0 : 1);
+  const first = read.find(({ at }) => at !== undefined)?.at;
+  if (first === undefined && read.some(({ text }) => /\p{Lu}{3} ?: {2}/u.test(text)))
+    throw new Error('its lines have no times. Add %m to log_line_prefix');
+  const start = first ?? Math.floor(changed);
+  return {
+    entries: dated(read, start).filter(({ at }) => at >= part.since && at <= part.until),
+    cutAt: isCut && start >= part.since ? Math.min(part.until, start) : undefined,
+  };
 }
 
 /** The newest comes first. */

@@ -146,7 +146,7 @@ describe('the findings about full pools and templates', () => {
     for (const [pool, values, command] of [
       [{}, undefined, 'database.app.pool-size=80'],
       [{ clientsWaiting: 5, allWaiting: 5 }, undefined, 'database.app.pool-size=30'],
-      [{ database: "a'b c" }, undefined, `'database.a'\\''b c.pool-size=80'`],
+      [{ database: "a'b c" }, undefined, 'role.app.pool-size=80'],
       [
         {},
         { 'role.app.pool-size': '20', 'host-connections': '40' },

@@ -18,8 +18,8 @@ const typed = (...words: readonly string[]): Spec =>
   words.reduce((spec, word) => withSetting(spec, '', ...assignment(word)), EMPTY_SPEC);
 
 describe('the pools in the spec', () => {
-  it('keep any name of a database or a role, also through the editor and etcd', () => {
-    for (const name of ['shop', 'Shop', 'a.b', 'a=b', `"it's" ö`, '__proto__', 'x.pool-size=3', ' a ']) {
+  it('keep the name of a database or a role, also through the editor and etcd', () => {
+    for (const name of ['shop', 'Shop', 'a.b', 'a-b', '__proto__', 'x.pool-size', '1']) {
       const spec = typed(`database.${name}.pool-size=30`, `role.${name}.pool-mode=statement`, 'pool-size=5');
       assert.equal(poolSizeOf(spec, name), 30);
       assert.equal(poolSizeOf(spec, 'other'), 5);
@@ -57,7 +57,7 @@ describe('the pools in the spec', () => {
         'max_client_conn=5',
       ],
       ...['database.pgbouncer.pool-size=5', 'role.pgcm_proxy.pool-size=5', 'Database.Shop.pool-size=5'],
-      `role.${'ö'.repeat(32)}.pool-size=5`,
+      ...['a=b', 'a b', '"a"', 'ö', 'a'.repeat(64)].map((name) => `role.${name}.pool-size=5`),
     ];
     for (const word of wrong) assert.throws(() => typed(word), { code: 'usage' }, word);
     assert.throws(() => withSetting(EMPTY_SPEC, 'pg01', 'pool-size', '5'), { code: 'usage' });

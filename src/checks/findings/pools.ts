@@ -6,7 +6,6 @@ import { groupsOf } from '../../domain/groups.js';
 import { checkupOf, primaryNode, proxiesOf, reportOf, valueOf, type Facts } from '../observe.js';
 import { asNotice, type Finding } from '../../domain/checks/finding.js';
 import { ofPools } from '../../domain/problems/findings/pools.js';
-import { oneLine } from '../../domain/one-line.js';
 import {
   NAMES_IN_PGBOUNCER,
   poolRulesOf,
@@ -27,7 +26,6 @@ import {
   type PoolRoom,
 } from '../../domain/routing/pool-room.js';
 import { obstacleTo, type FullPool } from '../../domain/routing/pool-state.js';
-import { shellWord } from '../../util/text/shell-word.js';
 
 /** Whether the clients of PgBouncer get a connection to PostgreSQL. */
 export function poolFindings(facts: Facts): readonly Finding[] {
@@ -143,7 +141,7 @@ export function commandFor(
   const hosts = countHosts(proxiesOf(facts), valueOf(facts.seen) ?? []);
   const { changes, maxConnections } = enlarge({ ...slots, hosts, values: poolsOf(facts) }) ?? {};
   if (changes === undefined) return undefined;
-  const words = Object.entries(changes).map((one) => shellWord(one.join('=')));
+  const words = Object.entries(changes).map((one) => one.join('='));
   const restart = maxConnections === undefined ? [] : [`max_connections=${maxConnections}`, '--restart'];
   return ['pgcm config set', ...words, ...restart].join(' ');
 }
@@ -172,11 +170,9 @@ export function fullPoolFindings(facts: Facts, proxy: ProxyState): readonly Find
     const hasOtherCause =
       2 * new Set(locked).size >= pool.servers || proxy.strain?.saturated.includes(pool.endpoint) === true;
     if (hasOtherCause || !isAtLimits(pool, limitsOf(facts, proxy, pool))) return [];
-    const names = { database: oneLine(pool.database), user: oneLine(pool.user) };
     return ofProxy(
       ofPoolSettings('pool-stays-full', proxy.id, {
         ...pool,
-        ...names,
         command: commandForPool(facts, proxy, pool),
       }),
     );

@@ -99,6 +99,9 @@ export async function changeSpec(run: DatabaseRun, spec: Spec, summary: string):
   const wish = { spec, summary, isForced: context.config.force, switchoverOptions: {} };
   if ((await propose(quiet, run, { ...wish, restartsFor: 'none' })) === 0) return changes;
   const { outcome } = operationRecord.parse(Buffer.from(printed), summary);
-  const why = outcome?.message ?? 'see pgcm history';
+  const why =
+    outcome?.result === 'done'
+      ? 'a host has not applied them. See: pgcm status'
+      : (outcome?.message ?? 'see pgcm history');
   throw new PgcmError('refused', `the rules and pools could not be changed, so no password was made: ${why}`);
 }

@@ -23,6 +23,7 @@ import {
   STATISTICS_LIBRARY,
   TO_DO_WITHOUT,
 } from '../../domain/operations/query-statistics.js';
+import { isPoolName } from '../../domain/operations/spec-pools.js';
 import { withRestartFor } from '../../domain/operations/requests.js';
 import { formatDuration } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -82,15 +83,25 @@ async function store(
   if (hasNewRules)
     for (const warning of unservedRules(spec.hba, given.known.members))
       stderr.write(`Warning: ${warning}.\n`);
+  const strict = Object.entries(spec.pools ?? {}).some(
+    ([name, value]) => value === 'statement' && given.spec.pools?.[name] !== value,
+  );
+  if (strict) stderr.write('With statement pooling, a client that begins a transaction is disconnected.\n');
   const summary = `config ${what}${config.member === '' ? '' : ` --member ${config.member}`}`;
-  const status = await propose(given.context, given, {
+  const proposing = propose(given.context, given, {
     spec,
     summary,
-    asks,
+    asks: asks || (strict && !hasConsent(given.context)),
     isForced: config.force,
     switchoverOptions: unforcedOptionsOf(config, typed),
-    restartsFor: config.restart ? withRestartFor([], names) : 'none',
+    restartsFor: config.restart
+      ? withRestartFor(
+          [],
+          names.filter((name) => !isPoolName(name)),
+        )
+      : 'none',
   });
+  const status = await (strict ? unlessRefused(given.context, proposing) : proposing);
   if (hasNewRules && status === 0 && !config['dry-run']) {
     // Otherwise a client that the new rules reject could still log in after this command has succeeded.
     (config.json ? stderr : stdout).write(

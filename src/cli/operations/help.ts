@@ -13,10 +13,12 @@ const NATIVE = 'Requires cluster-manager = "native". The work goes on if you clo
 /** The help texts of the commands that request operations. */
 export const operationTexts = {
   config: {
-    summary: "change PostgreSQL's settings and pg_hba rules on all members",
+    summary: 'change settings, pg_hba rules and pools on all hosts',
     about: [
       "NAME is a setting of PostgreSQL, sync-mode, sync-standbys or silence-timeout. `set hba='RULE'` adds a rule to pg_hba.conf, and " +
         "`unset hba='RULE'` removes it. `pgcm config show` is another name for `pgcm show-config`.",
+      'For PgBouncer, NAME is pool-size, host-connections, host-clients, host-sessions or client-tls. One database has ' +
+        'database.NAME.pool-size and database.NAME.pool-mode, and so has role.NAME.',
       '`edit FILE` replaces all settings and rules. Unless the file was made from the current output of `list`, it asks before it ' +
         'removes any, or undoes later changes. `rollback` asks before it removes more than the last change has added.',
       '`tune` proposes settings that suit the memory, processors and disks of the members, and asks before it applies them.',

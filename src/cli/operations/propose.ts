@@ -10,6 +10,14 @@ import { isDeepStrictEqual } from 'node:util';
 import { request, requireMembers, type Context, type Opened } from './request.js';
 import { requireYes } from '../confirm.js';
 import type { SpecChange } from '../../domain/operations/requests.js';
+import { PgcmError } from '../../domain/errors.js';
+import { poolsMark } from '../../domain/operations/spec-pools.js';
+import type { ObserverConfig } from '../inspect/members.js';
+import { changesPools, poolReportLines, untilPoolsApplied, whyNotPools } from './pool-change.js';
+import { poolSources } from './pool-sources.js';
+
+/** As for an operation that has stopped half-way. */
+const NOT_IN_EFFECT = 5;
 
 interface Proposal extends Omit<SpecChange, 'proposal'> {
   readonly spec: Spec;
@@ -21,7 +29,7 @@ interface Proposal extends Omit<SpecChange, 'proposal'> {
 
 /** Checks a changed spec, shows the changes, and asks the cluster to store it. @returns the exit status */
 export async function propose(
-  context: Context,
+  context: Context & { readonly config: ObserverConfig },
   opened: Opened,
   { spec, asks = false, ...wish }: Proposal,
 ): Promise<number> {
@@ -59,11 +67,34 @@ export async function propose(
         'history. Keep secrets in a file on each member instead, and replace any that you have stored here.\n',
     );
   }
-  if (asks && changes.length > 0 && !context.config['dry-run']) await requireYes(context);
-  // Without a proposal, the members still confirm that the spec is in effect.
-  return request(context, opened, {
+  const { config, signal } = context;
+  const sources = poolSources(config, opened);
+  const change = { before, after: proposal, restarts: wish.restartsFor !== 'none' };
+  const why = wish.isForced ? undefined : await whyNotPools(change, sources, signal);
+  if (asks && why === undefined && changes.length > 0 && !config['dry-run']) await requireYes(context);
+  // Without a proposal, the members still confirm that the spec is in effect, and so do the proxies.
+  const configure = {
     ...wish,
     kind: 'configure',
     proposal: changes.length > 0 ? sealed : undefined,
-  });
+  } as const;
+  const status = await request(
+    context,
+    opened,
+    configure,
+    undefined,
+    why && `${why.text}. Next: ${why.wayOut}`,
+  );
+  const concernsPools = changesPools(change) || (changes.length === 0 && proposal.pools !== undefined);
+  if (status !== 0 || config['dry-run'] || !concernsPools) return status;
+
+  // A member of 0.6.0 that runs the operation keeps the pools as they were.
+  if (poolsMark((await opened.coordination.read(signal)).spec?.pools) !== poolsMark(proposal.pools))
+    throw new PgcmError(
+      'conflict',
+      'the cluster has other pool settings than these. Upgrade pgcm on all members, see pgcm config list, and run this again',
+    );
+  const report = await untilPoolsApplied(proposal, sources.proxies, signal);
+  for (const line of poolReportLines(report)) output.write(`${line}\n`);
+  return report.failed.length > 0 ? NOT_IN_EFFECT : 0;
 }

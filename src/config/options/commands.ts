@@ -96,5 +96,7 @@ export const api = [
   'clients',
   'logs',
   'database',
+  'config',
+  'member',
   ...looking,
 ] as const;

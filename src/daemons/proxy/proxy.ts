@@ -20,8 +20,8 @@ import { sdNotify } from '../../util/sd-notify.js';
 import { Vitals } from '../../util/tasks/vitals.js';
 import { SocketCutter } from '../../util/net/socket-cutter.js';
 import type { Command } from '../../cli/context.js';
-import { certificates, isOwnEtcd, openEtcd, postgresTls, runDaemon } from '../parts.js';
 import { clientAnswers } from './client-answers.js';
+import { certificates, isOwnEtcd, followOptions, openEtcd, postgresTls, runDaemon } from '../parts.js';
 import { consoleUsersOf } from './console-users.js';
 import { detourFeed } from './detours.js';
 import { endpointsOf } from './endpoints.js';
@@ -30,6 +30,9 @@ import { checkServers, endpointPages } from './load-balancer.js';
 import { listenStateOf, publicAddressesOf } from '../../adapters/pgbouncer/listen-addr.js';
 import { readLocalVip } from '../../setup/programs/virtual-address.js';
 import { thisMachine } from '../identity/machine.js';
+import { poolFeed } from './pools.js';
+import { EtcdSpecPools } from '../../adapters/etcd/stores/operations/spec-pools.js';
+import { processorTime } from '../../adapters/pgbouncer/pools/processor-time.js';
 import { copyRules } from './rules.js';
 import { isRestarting, runtimeFolder } from './runtime.js';
 import { stagedFiles } from './staging.js';
@@ -101,6 +104,14 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
     siteCopy,
     detours: detourFeed(config, etcd, bouncerConfig),
     endpoints,
+    pools: poolFeed({
+      spec: new EtcdSpecPools(etcd, followOptions(config), log),
+      ini: bouncerConfig,
+      bouncers,
+      endpoints,
+      abilities,
+    }),
+    processorTime,
     waitingClients,
     trials: proxyTrials(config, etcd, writing, toPostgres),
     outputs: config.output.map((output) => new TemplatedOutput(output)),

@@ -6,7 +6,8 @@ import type { PooledTool } from '../routing/session-use.js';
 import type { Milliseconds } from '../time.js';
 import type { ProxyRehearsal } from '../checks/rehearsal.js';
 import type { Finding } from '../checks/finding.js';
-import type { PoolQueue } from '../routing/pool-waits.js';
+import type { PoolSetup, PoolStrain } from '../routing/pool-state.js';
+import type { DatabaseUse, PoolQueue } from '../routing/pool-waits.js';
 
 /*
  * The records that pgcm keeps in etcd. The schemas in src/adapters/etcd/stores/ convert them to JSON, and the compiler checks
@@ -125,6 +126,11 @@ export interface ProxyState {
   readonly backends?: ProxyBackends | undefined;
   /** For each endpoint, the worst queue that has been slow for a while. */
   readonly slowQueues?: readonly PoolQueue[] | undefined;
+  /** Absent in 0.6.0. */
+  readonly pools?: PoolSetup | undefined;
+  readonly strain?: PoolStrain | undefined;
+  /** The use of all endpoints. It can be some seconds old. */
+  readonly databases?: readonly DatabaseUse[] | undefined;
   /** The pooled clients that have recently needed a session. */
   readonly pooledTools?: readonly PooledTool[] | undefined;
   /** How many connections to PostgreSQL the present pools of the pooled PgBouncers can take. */

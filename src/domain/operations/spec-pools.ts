@@ -64,13 +64,12 @@ const OWN_NAME = /^(database|role)\.(.*)\.(pool-size|pool-mode)$/s;
 
 export const isPoolName = (name: string): boolean => HOST_POOL_NAMES.includes(name) || OWN_NAME.test(name);
 
-const LONGEST_NAME = 63;
+/** PgBouncer's manual promises quoted names, but its parser takes only these characters, and stops at any other line. */
+const PLAIN_NAME = /^[\w.-]{1,63}$/;
 
 function mistakeInSubject(kind: string, subject: string): string | undefined {
-  const bytes = new TextEncoder().encode(subject).length;
-  if (bytes === 0 || bytes > LONGEST_NAME || /[\p{Cc}\p{Cs}\u2028\u2029]/u.test(subject))
-    return `the name of a ${kind} must have 1 to ${LONGEST_NAME} bytes, and no control character`;
-  if (subject === '*') return `it must name one ${kind}. For all, set pool-size`;
+  if (!PLAIN_NAME.test(subject))
+    return `PgBouncer can single out only a name of 1 to 63 ASCII letters, digits and _.- characters. Use the name of ${kind === 'role' ? 'its database' : 'its role'}, or set pool-size for all`;
   const isReserved = subject === 'pgbouncer' || (kind === 'role' && subject.startsWith('pgcm'));
   return isReserved ? `clients cannot use this ${kind} through PgBouncer` : undefined;
 }

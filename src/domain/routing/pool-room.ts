@@ -1,6 +1,7 @@
 import type { ProxyState, SeenProxy } from '../cluster/switchover.js';
 import {
   hostConnections,
+  mistakeInPool,
   mistakesInPools,
   poolRulesOf,
   USUAL_POOLS,
@@ -96,7 +97,8 @@ export function largerPool(
 ): Enlargement | undefined {
   const { database, user, servers, clientsWaiting, allServers, allWaiting } = pool;
   const isOfRole = poolRulesOf(room.values).role.get(user)?.size !== undefined;
-  const name = isOfRole ? `role.${user}.pool-size` : `database.${database}.pool-size`;
+  const names = [...(isOfRole ? [] : [`database.${database}.pool-size`]), `role.${user}.pool-size`];
+  const name = names.find((one) => mistakeInPool(one, '1') === undefined) ?? 'pool-size';
   const candidates = [5, 4, 3, 2, 1.5].map((factor): Values => {
     const wanted = roundedUp(Math.min(servers + clientsWaiting, servers * factor), 10);
     const ofPool = wanted > size ? { [name]: String(wanted) } : {};

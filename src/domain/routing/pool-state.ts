@@ -63,11 +63,3 @@ export function byDatabase(uses: readonly DatabaseUse[]): readonly DatabaseUse[]
   const rest = [...named.slice(MOST_DATABASES), ...(groups.get('') ?? [])];
   return [...named.slice(0, MOST_DATABASES), ...(rest.length > 0 ? [sumOf('', rest)] : [])];
 }
-
-declare module '../cluster/switchover.js' {
-  interface ProxyState {
-    readonly pools?: PoolSetup | undefined;
-    readonly strain?: PoolStrain | undefined;
-    readonly databases?: readonly DatabaseUse[] | undefined;
-  }
-}

@@ -55,6 +55,7 @@ export class SiteReader {
       missingFiles,
       hashes: await this.#readHashes(signal),
       bouncer: await bouncer(signal),
+      pools: spec.pools,
     });
   }
 

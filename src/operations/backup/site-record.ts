@@ -18,7 +18,7 @@ export const DATA_SETTINGS = [
 export type DataSettings = Readonly<Record<(typeof DATA_SETTINGS)[number], string>>;
 
 const siteRecord = inheritance
-  .pick({ syncMode: true, syncStandbys: true, bouncer: true, hashes: true })
+  .pick({ syncMode: true, syncStandbys: true, bouncer: true, pools: true, hashes: true })
   .extend({
     /** See `RuleFiles`. */
     rules: z

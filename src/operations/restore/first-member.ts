@@ -193,8 +193,8 @@ export async function describeFirstMember(
   policy: BackupPolicy,
   signal: AbortSignal,
 ): Promise<{ readonly control: DataControlFile; readonly spec: Spec; readonly notes: readonly string[] }> {
-  const { syncMode, syncStandbys, notes, isClone, lacksRepository } = await readInheritance(options);
-  const old = { ...(await specIn(options)), syncMode, syncStandbys };
+  const { syncMode, syncStandbys, pools, notes, isClone, lacksRepository } = await readInheritance(options);
+  const old = { ...(await specIn(options)), syncMode, syncStandbys, ...(pools && { pools }) };
   const backup = {
     ...policy,
     isOn: lacksRepository !== true,

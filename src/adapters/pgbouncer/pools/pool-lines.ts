@@ -67,10 +67,6 @@ export function withPools(ini: string, pools: KnownPools): string {
 const parametersOf = ({ size, mode }: OwnPool = {}): string =>
   (size === undefined ? '' : ` pool_size=${size}`) + (mode === undefined ? '' : ` pool_mode=${mode}`);
 
-const keyOf = (name: string): string => (/^\w+$/.test(name) ? name : `"${name.replaceAll('"', '""')}"`);
-
-const nameOf = (key: string): string => /^"(.*)"$/s.exec(key)?.[1]?.replaceAll('""', '"') ?? key;
-
 /**
  * Appends parameters to the lines of these names. Of two values, PgBouncer uses the last.
  * @param usual begins the line of a name that has none. It comes first, so that it replaces no line of an included file
@@ -83,13 +79,12 @@ function withLines(
 ): string {
   const missing = new Map(added);
   const lines = linesOf(ini).map(({ section: within, entry, text }) => {
-    const more = within === section && entry !== undefined ? added.get(nameOf(entry.key)) : undefined;
+    const more = within === section && entry !== undefined ? added.get(entry.key) : undefined;
     if (entry === undefined || more === undefined) return text;
-    missing.delete(nameOf(entry.key));
+    missing.delete(entry.key);
     return `${entry.key} = ${entry.value}${more}`;
   });
-  const fresh =
-    usual === undefined ? [] : [...missing].map(([name, more]) => `${keyOf(name)} = ${usual}${more}`);
+  const fresh = usual === undefined ? [] : [...missing].map(([name, more]) => `${name} = ${usual}${more}`);
   return [...(fresh.length > 0 ? [`[${section}]`, ...fresh, ''] : []), ...lines].join('\n');
 }
 

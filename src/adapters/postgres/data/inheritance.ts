@@ -21,6 +21,8 @@ export const inheritance = z.object({
   syncMode: z.enum(['async', 'strict']).optional(),
   syncStandbys: z.number().int().min(1).optional(),
   bouncer: bouncerAccess.optional(),
+  /** See `Spec.pools`. Releases up to 0.6.0 do not record them. */
+  pools: z.record(z.string(), z.string()).optional(),
   /** The last `LOGIN_HASH` of pgcm's roles, by name. Releases up to 0.4.0 do not record them. */
   hashes: z.record(z.string(), z.string()).optional(),
   isClone: z.boolean().optional(),

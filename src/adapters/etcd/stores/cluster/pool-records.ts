@@ -1,9 +1,5 @@
-import { z } from 'zod';
 import { MOST_DATABASES } from '../../../../domain/routing/pool-state.js';
 import { count, list, object, sparse, text } from '../json-record.js';
-
-/** Advice puts it into a command, so it must stay exactly as it is. */
-const exactName = (description: string): z.ZodString => z.string().max(256).meta({ description });
 
 /** What a proxy's record says about its pools. */
 export const poolFields = {
@@ -30,8 +26,8 @@ export const poolFields = {
     full: list(
       object({
         endpoint: text(64, '`pooled` or `read-only`.'),
-        database: exactName('The name of the database in PgBouncer.'),
-        user: exactName('The role.'),
+        database: text(256, 'The name of the database in PgBouncer.'),
+        user: text(256, 'The role.'),
         servers: count('Its connections to PostgreSQL.'),
         clients_waiting: count('How many clients wait for it.'),
         all_servers: count('The connections of all pools of the endpoint.'),

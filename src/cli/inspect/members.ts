@@ -72,9 +72,7 @@ export async function askMember<T>(
   } catch (error) {
     signal.throwIfAborted();
     if (hasCode(error, 'forbidden'))
-      throw new PgcmError('forbidden', `run this command on a database host, such as ${host}`, {
-        cause: error,
-      });
+      throw new PgcmError('forbidden', `${host} shows this only to a database host. Run the command on one`);
     if (hasCode(error, 'unsupported'))
       return { gap: { host, code: 'old-release', text: 'it runs an earlier release of pgcm. Upgrade it' } };
     return { gap: { host, code: 'silent', text: describeError(error) } };

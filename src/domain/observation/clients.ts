@@ -35,7 +35,7 @@ export interface ClientBackend extends Connection {
 /** Tells the connections to PostgreSQL apart, also those to different members. @param port the one at PgBouncer's end */
 export const serverKey = (pid: number, port: number): string => `${pid}:${port}`;
 
-export interface BouncerClient extends Omit<Connection, 'state' | 'wait'> {
+export interface PooledClient extends Omit<Connection, 'state' | 'wait'> {
   /** Only while it waits for a server connection. */
   readonly waited?: Milliseconds | undefined;
   /** The `serverKey` of the connection that it has. */
@@ -45,7 +45,7 @@ export interface BouncerClient extends Omit<Connection, 'state' | 'wait'> {
 /** What one PgBouncer says. */
 export interface EndpointClients {
   readonly endpoint: string;
-  readonly clients: readonly BouncerClient[];
+  readonly clients: readonly PooledClient[];
   /** The `serverKey` of each of its connections. */
   readonly servers: readonly string[];
   /** Empty if it has answered. */

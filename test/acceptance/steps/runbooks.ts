@@ -130,7 +130,10 @@ export async function noConnection(hosts: Hosts): Promise<void> {
   await signalLeaks('cancel');
   const values = { ADDRESS: readmeHosts[other], ROLE: 'app' };
   const [list = '', close = ''] = await book.commandsAt(shell, 'Otherwise', values);
-  assert.match(await shell(list), new RegExp(`-\\n ${values.ADDRESS} +\\| app +\\| idle +\\| +\\d{3}`));
+  assert.match(
+    await shell(list),
+    new RegExp(`^\\d{3} +${primary} +direct +app +app +\\S+ +${values.ADDRESS} +idle`, 'm'),
+  );
   await shell(close);
   await book.check(shell);
   await signalLeaks('terminate');

@@ -1,5 +1,5 @@
 import { describeError } from '../../../domain/errors.js';
-import { serverKey, type BouncerClient, type EndpointClients } from '../../../domain/observation/clients.js';
+import { serverKey, type PooledClient, type EndpointClients } from '../../../domain/observation/clients.js';
 import type { ConsoleClient, ConsoleRow } from '../console-connection.js';
 
 const textOf = (value: unknown): string => (typeof value === 'string' ? value : '');
@@ -33,7 +33,7 @@ export async function listClients(
   }
 }
 
-function clientIn(row: ConsoleRow, servers: ReadonlyMap<unknown, string>): BouncerClient {
+function clientIn(row: ConsoleRow, servers: ReadonlyMap<unknown, string>): PooledClient {
   const isLocal = row['addr'] === 'unix';
   return {
     role: textOf(row['user']),

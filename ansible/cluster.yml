@@ -1,5 +1,5 @@
-# Installs pgcm, creates a cluster, adds each host of the inventory that is not yet in it, and applies the settings and
-# rules. See docs/ansible.md.
+# Installs pgcm, creates a cluster, adds each host of the inventory that is not yet in it, and applies the databases,
+# settings and rules. See docs/ansible.md.
 - name: Install pgcm
   hosts: pgcm_database:pgcm_witness:pgcm_app
   become: true
@@ -142,6 +142,36 @@
             path: /run/pgcm-token
             state: absent
 
+- name: Add the databases
+  hosts: pgcm_database
+  become: true
+  gather_facts: false
+  run_once: true
+  vars:
+    wish: '{{ item.value | default({}, true) }}'
+  tasks:
+    - name: Refuse a key that would be ignored
+      ansible.builtin.fail:
+        msg: 'The database {{ item.key }} can have only the keys network and pool_size.'
+      loop: '{{ pgcm_databases | default({}, true) | dict2items }}'
+      when: wish.keys() | difference(['network', 'pool_size']) | length > 0
+
+    - name: Apply pgcm_databases
+      # The passwords go only into the file, so the output has none.
+      ansible.builtin.command:
+        cmd: >-
+          pgcm database add {{ item.key | quote }} --json
+          --passwords-file {{ pgcm_passwords_file | default('/root/pgcm-passwords') | quote }}
+          {{ '--network ' ~ ([wish.network] | flatten | join(',') | quote) if 'network' in wish else '' }}
+          {{ '--pool-size ' ~ (wish.pool_size | string | quote) if 'pool_size' in wish else '' }}
+          {{ '--dry-run' if ansible_check_mode else '' }}
+      loop: '{{ pgcm_databases | default({}, true) | dict2items }}'
+      # In check mode, there may be no cluster yet.
+      when: pgcm_joined.stat.exists or not ansible_check_mode
+      register: pgcm_added
+      changed_when: pgcm_added.rc == 0 and (pgcm_added.stdout | from_json).changes | length > 0
+      check_mode: false
+
 - name: Apply the settings and rules
   hosts: pgcm_database
   become: true
@@ -149,6 +179,9 @@
   run_once: true
   vars:
     present: '{{ pgcm_spec.stdout | from_json }}'
+    second_logins: '{{ (pgcm_listed.stdout | default("{}", true) | from_json).second_logins | default([]) }}'
+    # The rules of pgcm database stay, and come first. A rule that names a rotated role also covers its second login.
+    service_rule: '\s([\w-]+)_owner,\1_app,\1_reader[,\s]'
     # pgcm config edit removes what its file lacks, such as the sizes that pgcm init has chosen. So the file begins as
     # the present state, and names its revision: pgcm refuses it if somebody else changes anything in between.
     # Only pgcm's own names have a dash. A string, a number or a boolean in JSON is also valid TOML.
@@ -161,7 +194,15 @@
       {% for name, value in (pgcm_settings | default({}, true)).items() %}
       {% set _ = values.update({name if '.pool-' in name else name | lower: value}) %}
       {% endfor %}
-      hba = {{ pgcm_hba | default(present.hba) | to_json(ensure_ascii=false) }}
+      {% set rules = present.hba | select('search', service_rule) | list if pgcm_hba is defined else present.hba %}
+      {% for rule in pgcm_hba | default([]) if rule not in rules %}
+      {% set fields = (rule | regex_replace(', +', ',')).split() + ['', '', ''] %}
+      {% set named = fields[2].replace('"', '').split(',') if fields[0].startswith('host') else [] %}
+      {% set more = second_logins | selectattr('role', 'in', named) | map(attribute='second') | reject('in', named) | list %}
+      {% set extended = (fields[:2] + [([fields[2]] + more) | join(',')] + fields[3:]) | join(' ') | trim %}
+      {% set _ = rules.append(extended if more else rule) %}
+      {% endfor %}
+      hba = {{ rules | to_json(ensure_ascii=false) }}
       {% for name, value in values.items() if value is not none %}
       {{ '' if '-' in name else 'settings.' }}{{ name | to_json }} = {{ value | to_json(ensure_ascii=false) }}
       {% endfor %}
@@ -184,6 +225,15 @@
         - name: Read the present settings and rules
           ansible.builtin.command: pgcm config list --json
           register: pgcm_spec
+          changed_when: false
+          check_mode: false
+
+        - name: Find the roles that have a second login
+          ansible.builtin.command: pgcm database list --json
+          when: pgcm_hba is defined
+          register: pgcm_listed
+          # An earlier release does not know this command.
+          failed_when: pgcm_listed.rc not in [0, 2]
           changed_when: false
           check_mode: false
 

@@ -127,7 +127,7 @@ describe('the orders of pgcm database', () => {
     for (const role of ['mine', 'postgres', 'older_app', 'absent'])
       await assert.rejects(rotate(role, `${role}_2`), { code: 'refused' });
     await assert.rejects(send({ kind: 'retire', role: 'mine', by }), { code: 'refused' });
-    await assert.rejects(send({ kind: 'sessions', role: 'mine', terminates: true }), { code: 'refused' });
+    await assert.rejects(send({ kind: 'disconnect', role: 'mine' }), { code: 'refused' });
     assert.deepEqual((await survey()).roles, roles);
   });
 
@@ -177,10 +177,7 @@ describe('the orders of pgcm database', () => {
         await client.query(`CREATE TABLE made_${at} ()`);
         await as('shop_app', 'shop', `TABLE made_${at}`);
       }
-      assert.equal(
-        ((await send({ kind: 'sessions', role: 'shop_owner_2', terminates: true })) as unknown[]).length,
-        1,
-      );
+      await send({ kind: 'disconnect', role: 'shop_owner_2' });
       await eventually(() => client.query('SELECT').then(() => false, () => true)); // oxfmt-ignore
     } finally {
       await client.end();

@@ -120,8 +120,7 @@ async function rotateUnderLoad(
     assert.equal((await hosts.run(on, `pgcm database retire ${from}`)).status, 3);
     if (from === 'pay_app') await switchOver(hosts, on);
     rows += await stopOld();
-    // Without --force, the command waits until PgBouncer closes its idle connections.
-    await change(hosts, on, `retire ${from}${from === 'pay_app' ? '' : ' --force'}`);
+    await change(hosts, on, `retire ${from}`);
     assert.notEqual((await psql(hosts, 'app1', uris.get(from), 'SELECT')).status, 0);
   }
   rows += await stop();

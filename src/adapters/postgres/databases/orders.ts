@@ -21,13 +21,10 @@ export const databaseOrder = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('admit'), name: service, logins: z.array(login).min(1).readonly(), by }),
   z.object({ kind: z.literal('rotate'), role, login, by }),
   z.object({ kind: z.literal('retire'), role, by }),
-  z.object({ kind: z.literal('sessions'), role, terminates: z.boolean() }),
+  z.object({ kind: z.literal('disconnect'), role }),
 ]);
 
 export type DatabaseOrder = z.infer<typeof databaseOrder>;
-
-/** The answer to `sessions`. */
-export const roleSessions = z.array(z.object({ address: z.string(), idleMs: z.number() }));
 
 /** Adds an entry to the history. */
 type Recorder = (by: string, text: string) => Promise<void>;
@@ -46,7 +43,7 @@ export async function carryOut(
   const inDatabase = <T>(database: string, work: (session: Session) => Promise<T>): Promise<T> =>
     withConnection({ ...local, database }, Infinity, signal, work);
   const perform = async (session: Session): Promise<unknown> => {
-    if (order.kind === 'sessions') return sessionsOf(session, order.role, order.terminates);
+    if (order.kind === 'disconnect') return disconnect(session, order.role);
     const [server] = await session.query('SELECT pg_is_in_recovery() AS is_standby');
     if (server?.['is_standby'] !== false) throw new PgcmError('no-primary', 'this member is a standby');
     switch (order.kind) {
@@ -74,10 +71,10 @@ export async function carryOut(
   });
 }
 
-async function sessionsOf(session: Session, name: string, terminates: boolean): Promise<unknown> {
-  if (terminates) planRetirement(name, await surveyRoles(session));
-  return session.query(`
-    SELECT coalesce(host(client_addr), 'a local socket') AS address, ${terminates ? 'pg_terminate_backend(pid),' : ''}
-      CASE WHEN state = 'idle' THEN extract(epoch FROM clock_timestamp() - state_change) * 1000 ELSE 0 END::float8 AS "idleMs"
-    FROM pg_stat_activity WHERE usename = ${quoteText(name)} AND backend_type = 'client backend'`);
+/** Terminates the sessions of a retired login on this member. */
+async function disconnect(session: Session, name: string): Promise<void> {
+  planRetirement(name, await surveyRoles(session));
+  await session.query(
+    `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = ${quoteText(name)}`,
+  );
 }

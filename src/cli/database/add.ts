@@ -1,6 +1,11 @@
 import { isIP } from 'node:net';
 import { acceptsPassword } from '../../adapters/pgbouncer/hba.js';
-import { planService, type ServicePlan } from '../../adapters/postgres/databases/plans.js';
+import {
+  liveLogins,
+  pairOf,
+  planService,
+  type ServicePlan,
+} from '../../adapters/postgres/databases/plans.js';
 import {
   networksOfService,
   withClosedDatabases,
@@ -31,7 +36,7 @@ export async function add(run: DatabaseRun, names: readonly string[]): Promise<n
   const specChanges = await changeSpec(run, spec, `database add ${names.join(' ')}`.slice(0, 400));
   const report = {
     changes: [...specChanges, ...plans.flatMap(describe)],
-    connections: names.flatMap(connectionsOf),
+    connections: names.flatMap((name) => connectionsOf(name, survey)),
     notes: [...closedNotes, ...unservedNotes(hosts, names.flatMap(rolesOfService)), ...hostNotes(hosts)],
   };
   if (config['dry-run']) return announce(context, report).then(() => 0);
@@ -122,5 +127,11 @@ function describe({ name, database, missingRoles, newRoles }: ServicePlan): read
   ];
 }
 
-const connectionsOf = (database: string): readonly ServiceConnection[] =>
-  SERVICE_ROLES.map(({ suffix, purpose }) => ({ database, role: `${database}_${suffix}`, purpose }));
+/** After a rotation, a role's clients use its second login. */
+function connectionsOf(database: string, { roles }: DatabaseSurvey): readonly ServiceConnection[] {
+  return SERVICE_ROLES.map(({ suffix, purpose }) => {
+    const role = `${database}_${suffix}`;
+    const [login] = roles.some(({ name }) => name === role) ? liveLogins(pairOf(role, roles)) : [];
+    return { database, role: login?.name ?? role, purpose };
+  });
+}

@@ -217,6 +217,7 @@
       {% endfor %}
       [made-from]
       revision = {{ present.revision }}
+      {{ 'knows-pools = true' if 'pools' in present else '' }}
   tasks:
     - name: Apply pgcm_settings and pgcm_hba
       # In check mode, there may be no cluster yet.

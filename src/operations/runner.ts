@@ -17,6 +17,7 @@ import type {
   SwitchoverJob,
   SwitchoverResult,
 } from '../domain/operations/operation.js';
+import { keepingPools } from '../domain/operations/spec-pools.js';
 import { EMPTY_SPEC, type Spec } from '../domain/operations/spec.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { Pauser } from '../domain/operations/upgrade.js';
@@ -140,7 +141,7 @@ export class OperationRunner implements Service {
       const told = withSteps(operation, lines, true);
       const marked = isDeepStrictEqual(stuck, told.stuck) ? told : { ...told, stuck };
       const after = await this.#carryOut(marked, next, signal);
-      const spec = 'spec' in next ? next.spec : undefined;
+      const spec = 'spec' in next ? next.spec && keepingPools(next.spec, known.spec) : undefined;
       if (after !== operation) {
         await this.#record(after, spec?.revision === (known.spec?.revision ?? 0) ? undefined : spec, signal);
         const record = next.record && { next: next.record, expected };

@@ -62,7 +62,10 @@ describe('the settings that restored data depends on', () => {
     const host = { syncMode: 'async', syncStandbys: 1, bouncer: () => Promise.resolve(undefined) } as const;
     await tool.writeText(
       SITE_RECORD,
-      await new SiteReader(live.options, host).read(EMPTY_SPEC, signal),
+      await new SiteReader(live.options, host).read(
+        { ...EMPTY_SPEC, pools: { 'client-tls': 'require' } },
+        signal,
+      ),
       signal,
     );
   }
@@ -83,6 +86,7 @@ describe('the settings that restored data depends on', () => {
     await restoreFirstMember(stranger.options, { kind: 'empty' }, source, signal);
     const { spec, notes } = await describeFirstMember(stranger.options, policy, signal);
     assert.equal(spec.settings['shared_preload_libraries'], 'pg_stat_statements');
+    assert.deepEqual(spec.pools, { 'client-tls': 'require' });
     assert.match(notes.join('\n'), /has added .*pg_stat_statements/);
     await stranger.start();
     assert.equal(await stranger.ask(LIBRARIES), 'pg_stat_statements');

@@ -66,6 +66,17 @@ it('a program may name the revision alone', async () => {
   assert.notEqual((await from(11)).doubt, undefined);
 });
 
+it('a program removes pools only if it says that it knows them', async () => {
+  const pooled = { ...now, pools: { 'client-tls': 'require' } };
+  const file = 'hba = []\n[made-from]\nrevision = 12\n';
+  assert.deepEqual((await read(file, pooled)).spec.pools, pooled.pools);
+  assert.equal((await read(`${file}knows-pools = true`, pooled)).spec.pools, undefined);
+  assert.equal(
+    (await read(specFile(pooled, []).replace(/^client-tls.*/m, ''), pooled)).spec.pools,
+    undefined,
+  );
+});
+
 it('a truncated file removes nothing unasked, wherever it ends', async () => {
   // At the end of each line, and in its last word.
   for (const length of [...listed.matchAll(/.$/gm)].flatMap(({ index }) => [index, index + 1])) {

@@ -7,6 +7,7 @@ import { specFrom, specText } from '../../src/cli/operations/spec-text.js';
 import { describeChanges, hasRemovals } from '../../src/domain/operations/spec-changes.js';
 import {
   hostConnections,
+  keepingPools,
   poolRulesOf,
   poolSizeOf,
   withPoolSize,
@@ -44,6 +45,12 @@ describe('the pools in the spec', () => {
     assert.deepEqual(removed, EMPTY_SPEC);
     const before = { key: 'spec', value: Buffer.from(clusterSpec.stored(spec)) };
     assert.doesNotMatch(clusterSpec.stored(removed, before), /pool/);
+  });
+
+  it('outlast the proposal of a command that does not know them', () => {
+    const stored = typed('client-tls=require');
+    assert.deepEqual(keepingPools(typed('jit=off'), stored), typed('jit=off', 'client-tls=require'));
+    assert.deepEqual(keepingPools({ ...EMPTY_SPEC, pools: {} }, stored), EMPTY_SPEC);
   });
 
   it('refuse wrong values and names', () => {

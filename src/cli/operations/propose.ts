@@ -76,7 +76,8 @@ export async function propose(
   const configure = {
     ...wish,
     kind: 'configure',
-    proposal: changes.length > 0 ? sealed : undefined,
+    proposal:
+      changes.length > 0 ? { ...sealed, ...(before.pools && { pools: proposal.pools ?? {} }) } : undefined,
   } as const;
   const status = await request(
     context,

@@ -10,8 +10,12 @@ import { specFrom, specText } from './spec-text.js';
 
 const SECTION = 'made-from';
 
-/** A program that builds its file from `pgcm config list --json` has no checksum. */
-const originShape = z.strictObject({ revision: z.int().optional(), checksum: z.string().optional() });
+/** A program that builds its file from `pgcm config list --json` has no checksum. One for 0.6.0 would leave out the pools. */
+const originShape = z.strictObject({
+  revision: z.int().optional(),
+  checksum: z.string().optional(),
+  'knows-pools': z.boolean().optional(),
+});
 
 /** Another cluster, or a restored etcd, can have other content under the same revision. */
 const checksumOf = (spec: Spec): string =>
@@ -49,7 +53,10 @@ export async function readSpecFile(file: string, now: Spec, signal: AbortSignal)
       'usage',
       `${file} is empty, so nothing is changed. To remove all settings, run: pgcm config rollback 0`,
     );
-  const spec = specFrom(table, now);
+  const given = specFrom(table, now);
+  const missesPools =
+    origin.revision !== undefined && origin.checksum === undefined && origin['knows-pools'] !== true;
+  const spec = missesPools && now.pools ? { ...given, pools: { ...now.pools, ...given.pools } } : given;
   return { spec, doubt: doubtAbout(file, origin, now, spec) };
 }
 

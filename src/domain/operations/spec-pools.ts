@@ -157,3 +157,12 @@ export function poolsMark(values: Values = {}): string {
     BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n);
   return new TextEncoder().encode(text).reduce(step, 0xcbf29ce484222325n).toString(16);
 }
+
+/**
+ * The spec to store. A command of 0.6.0 drops the pools from its proposal without knowing, so they stay. A command that
+ * removes the last setting sends an empty record.
+ */
+export function keepingPools({ pools: proposed, ...next }: Spec, stored: Spec | undefined): Spec {
+  const pools = proposed ?? stored?.pools ?? {};
+  return Object.keys(pools).length === 0 ? next : { ...next, pools };
+}

@@ -77,6 +77,7 @@ const { output } = await build({
         { test: (module) => shared.start.has(module), name: 'start', priority: 3 },
         { test: (module) => shared.plain.has(module), name: 'common', priority: 2 },
         { test: (module) => shared.cluster.has(module), name: 'cluster', priority: 1 },
+        { test: /\/cli\/(terminal\/(lines|live|screen)|text\/format)\.js$/, name: 'terminal' },
       ],
     },
   },

@@ -4,6 +4,9 @@
  */
 import { readOptions } from './cli/arguments.js';
 import { help } from './cli/help.js';
+import { benchCommands, sizeNames } from './commands/commands.js';
+import { managerNames } from './commands/managers.js';
+import { lastRelease } from '../playground/last-release.js';
 import { benchImport, importCases } from './import/import.js';
 import { benchOnPlayground } from './cli/on-playground.js';
 import { benchOutage } from './outage.js';
@@ -34,6 +37,7 @@ const benchNames = [
   'routes',
   'outage',
   'start',
+  'commands',
   'pooler',
   'restart',
   'backup',
@@ -59,12 +63,27 @@ const status = await runProgram('bench', async (signal) => {
   }
   if (rest.length > 0) throw new UsageError(`unexpected argument '${rest.join(' ')}' (see --help)`);
   const print = stopwatch((line) => console.error(line));
-  const runs = wholeNumber('runs', values.runs ?? (bench === 'weather' ? '3' : '5'), 1);
+  const runs = wholeNumber(
+    'runs',
+    values.runs ?? (bench === 'weather' || bench === 'commands' ? '3' : '5'),
+    1,
+  );
   if (bench === 'outage') {
     return benchOutage({ runs, seconds: wholeNumber('seconds', values.seconds ?? '10', 1) }, print, signal);
   }
   if (bench === 'start') {
     console.log(JSON.stringify(await benchStart({ runs, release: values.release, print, signal })));
+    return 0;
+  }
+  if (bench === 'commands') {
+    const report = await benchCommands({
+      managers: someOf('only', values.only, managerNames),
+      sizes: values.size === undefined ? sizeNames : [oneOf('size', values.size, sizeNames)],
+      against: values.against ?? lastRelease.slice(0, 8),
+      seconds: wholeNumber('seconds', values.seconds ?? '30', 1),
+      ...{ runs, release: values.release, print, signal },
+    });
+    console.log(JSON.stringify(report));
     return 0;
   }
   if (bench === 'pooler') {

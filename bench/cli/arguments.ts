@@ -8,6 +8,7 @@ const options = {
   fault: { type: 'string' },
   'leads-etcd': { type: 'boolean', default: false },
   only: { type: 'string' },
+  size: { type: 'string' },
   breakdown: { type: 'boolean', default: false },
   pgbench: { type: 'boolean', default: false },
   'pgbench-scale': { type: 'string', default: '30' },
@@ -78,7 +79,8 @@ const onlyFor: readonly (readonly [Option, readonly string[]])[] = [
   ['silence-timeout', ['loss', 'weather']],
   ['equal-priority', ['switchover']],
   ['block', ['switchover', 'loss', 'idle']],
-  ['against', ['switchover', 'loss', 'idle', 'overview']],
+  ['against', ['switchover', 'loss', 'idle', 'overview', 'commands']],
+  ['size', ['commands']],
   ['backups', ['switchover', 'loss', 'idle']],
 ];
 

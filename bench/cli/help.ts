@@ -41,6 +41,8 @@ Benchmarks
   routes      How fast do many proxies redirect their PgBouncer when the primary changes?
   idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?
   outage      How soon does a proxy use a new primary after all etcd members have been killed, or frozen?
+  commands    How long do the everyday commands take, compared with another commit and with patronictl? Also counts the
+              logins at an idle primary, and prints a table in Markdown.
   start       How long do \`pgcm --help\` and \`pgcm version\` take on a host with the Debian package?
   pooler      How much throughput does pgbench lose through the pooled endpoint, with and without its reset, and the session endpoint?
 
@@ -163,6 +165,13 @@ Options of \`idle\`
 Options of \`outage\` and \`start\`
   --runs N            number of runs (5)
   --seconds SECONDS   only with \`outage\`: how long etcd is down (10)
+
+Options of \`commands\`
+  --runs N            number of runs of \`failover\` and \`restart\`; the other commands run twice as often (3)
+  --only NAME,...     measure only these contenders: pgcm, against, patroni
+  --against COMMIT    the other commit (the last release)
+  --size SIZE         measure only this cluster: small, or large with 100 databases and 1,000 roles
+  --seconds SECONDS   how long to count the logins (30)
 
 Options of \`pooler\`
   --runs N            number of runs for each workload and each way to connect (5)

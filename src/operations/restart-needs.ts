@@ -1,4 +1,6 @@
 import { answerOf, answers, type World, type WorldOf } from './planning.js';
+import type { Coordination, MemberReport } from '../domain/cluster/coordination.js';
+import { running } from '../domain/operations/operation.js';
 import { allowsRestart } from '../domain/operations/requests.js';
 
 /** What the members' answers say about restarts. */
@@ -26,3 +28,16 @@ export function needingRestart(world: WorldOf<'restart'>): readonly string[] {
 
 export const pendingSettings = (world: World): readonly string[] =>
   [...new Set(answers(world).flatMap(({ pending, lowered }) => [...pending, ...lowered]))].sort();
+
+/** Whether this standby is the next that a restart will stop, and the one before it is back. */
+export function restartsNext(known: Coordination | undefined, member: string): boolean {
+  const operation = running(known?.operations);
+  const reportOf = (name: string): MemberReport | undefined =>
+    known?.reports.find((one) => one.name === name);
+  if (operation?.kind !== 'restart' || reportOf(member)?.state !== 'standby') return false;
+  const { phase, spared, todo, orders } = operation;
+  const { answer, streams = false } = reportOf(spared) ?? {};
+  const hasStopped = phase === 'standby' && answer !== undefined && answer.order === orders[0]?.id;
+  if (phase === 'spare' || (phase === 'standby' && !hasStopped)) return spared === member;
+  return (phase === 'next' || (hasStopped && streams)) && todo.find((name) => name !== spared) === member;
+}

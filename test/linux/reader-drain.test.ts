@@ -25,13 +25,20 @@ describe('readers leave a standby before it is stopped or promoted', () => {
   let members: Map<string, ReaderDrain>;
   let readers: Readers;
   let isPrimaryUp: boolean;
+  let coordination: object | undefined;
 
   function start(member: string, timeout = FOREVER): ReaderDrain {
     const report = (name: string): Partial<MemberReport> => ({
       ...(name === 'pg01' ? { state: 'primary', primaryOf: isPrimaryUp ? 3 : 0 } : { state: 'standby' }),
       ...{ readers: members.get(name)?.state, drain: members.get(name)?.request },
     });
-    const shared = { trusted: { primary: 'pg01', timeline: 3 }, report };
+    const shared = {
+      trusted: { primary: 'pg01', timeline: 3 },
+      report,
+      get coordination() {
+        return coordination;
+      },
+    };
     const drain = new ReaderDrain({
       ...{ member, timeout, log: new FakeLog(), count: () => Promise.resolve(readers) },
       shared: shared as unknown as ReaderDrainOptions['shared'],
@@ -45,6 +52,7 @@ describe('readers leave a standby before it is stopped or promoted', () => {
   beforeEach(() => {
     [stop, running, members, isPrimaryUp] = [new AbortController(), [], new Map<string, ReaderDrain>(), true];
     readers = { sessions: 2, oldest: FOREVER };
+    coordination = undefined;
   });
   afterEach(async () => {
     stop.abort();
@@ -94,6 +102,54 @@ describe('readers leave a standby before it is stopped or promoted', () => {
     readers = { sessions: 0, oldest: undefined };
     await stays(() => standby.delaysStop(true), 700);
     await eventually(() => !standby.delaysStop(true), { limit: 500 });
+  });
+
+  /** pg02 restarts first, and then pg03. */
+  function restartAt(phase: string, ofFirst: object = {}): void {
+    const orders = [{ id: 'a.1', member: 'pg02', kind: 'restart' }];
+    coordination = {
+      moves: [],
+      operations: [{ kind: 'restart', phase, spared: 'pg02', todo: ['pg02', 'pg03', 'pg01'], orders }],
+      reports: [
+        { name: 'pg02', state: 'standby', ...ofFirst },
+        { name: 'pg03', state: 'standby' },
+      ],
+    };
+    members.forEach((one) => one.wake());
+  }
+
+  it('a standby without readers spends its quiet time before its turn, but only while the other one serves', async () => {
+    readers = { sessions: 0, oldest: undefined };
+    const [first, second] = [start('pg02'), start('pg03')];
+    restartAt('spare');
+    await eventually(() => first.state === 'leaving');
+    await stays(() => first.state === 'leaving', 2_000);
+    await eventually(() => !first.delaysStop(true), { limit: 500 });
+    first.delaysStop(false);
+    restartAt('standby', { answer: { order: 'a.1' }, streams: false });
+    await stays(() => second.state === 'welcome', 2_000);
+    restartAt('standby', { answer: { order: 'a.1' }, streams: true });
+    await eventually(() => first.state === 'welcome' && second.state === 'leaving');
+    // The restart was cancelled.
+    coordination = undefined;
+    second.wake();
+    await eventually(() => second.state === 'welcome');
+  });
+
+  it('a stop still waits for a reader that has come meanwhile', async () => {
+    readers = { sessions: 0, oldest: undefined };
+    const first = start('pg02');
+    restartAt('spare');
+    await eventually(() => first.state === 'leaving');
+    await stays(() => first.state === 'leaving', 10_000);
+    readers = { sessions: 1, oldest: 1_000 };
+    await stays(() => first.delaysStop(true), 3_000);
+  });
+
+  it('a standby keeps its readers until its turn', async () => {
+    const first = start('pg02');
+    restartAt('spare');
+    await stays(() => first.state === 'welcome', 2_000);
   });
 
   it('a stop no longer waits once the primary is lost', async () => {

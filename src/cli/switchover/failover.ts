@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
-import { env, pid } from 'node:process';
+import { env, pid, stdin } from 'node:process';
+import { createInterface } from 'node:readline';
 import type { ConfigOf } from '../../config/options.js';
 import { events } from '../../domain/events.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
@@ -21,6 +22,7 @@ import { requester } from '../../util/requester.js';
 import { isAppHost, isOperator } from '../app-host.js';
 import type { Command, CommandContext } from '../context.js';
 import { apiEndpoints, apiIdentity, coordinationStore, openEtcd } from '../../daemons/parts.js';
+import { DRY_RUNS } from './dry-run-child.js';
 import { wireSwitchover, withFastPolls } from './wiring.js';
 import { asNotice, type Finding } from '../../domain/checks/finding.js';
 import { clusterFinding } from '../../domain/problems/switchover/cluster.js';
@@ -32,11 +34,20 @@ export const run: Command<'failover'> = async (given) => {
   const acceptsLoss = given.config['accept-loss'] && given.flags?.has('accept-loss') === true;
   const context = { ...given, config: { ...given.config, 'accept-loss': acceptsLoss } };
   const { at, 'dry-run': isDryRun } = context.config;
+  if (isDryRun && env[ATTEMPT_VARIABLE] === DRY_RUNS) return runDryRuns(context);
   if (at === '') return runFailover(context);
   if (!isDryRun) return (await import('./schedule-switchover.js')).scheduleSwitchover(context);
   (await import('../operations/time.js')).parseStart(at, new Date());
   return runFailover(context);
 };
+
+async function runDryRuns(context: CommandContext<'failover'>): Promise<number> {
+  const { config, signal } = context;
+  let status = await runFailover(context);
+  for await (const to of createInterface({ input: stdin, signal }))
+    status = await runFailover({ ...context, config: { ...config, to } });
+  return status;
+}
 
 /** @param steps lets tests override the switchover steps, for example to kill a process during one of them */
 export async function runFailover(

@@ -1,7 +1,7 @@
 import { spawn, type ChildProcessByStdio } from 'node:child_process';
 import { once } from 'node:events';
 import { argv, env, execPath } from 'node:process';
-import type { Readable } from 'node:stream';
+import type { Readable, Writable } from 'node:stream';
 import { setTimeout } from 'node:timers/promises';
 import { memberKinds } from '../../checks/findings/rehearsal.js';
 import { declaration, variableName } from '../../config/options.js';
@@ -9,12 +9,12 @@ import { NO_REPORT, type SwitchoverJob, type SwitchoverResult } from '../../doma
 import type { Milliseconds } from '../../domain/time.js';
 import { switchoverReport } from '../../adapters/etcd/stores/switchover/history-store.js';
 import { ATTEMPT_VARIABLE, resultOf } from '../../operations/switchover/attempt-of-operation.js';
-import { exitStatus } from '../../operations/switchover/outcome.js';
 import { monotonic } from '../../util/time/clock.js';
 import { programFile } from '../../util/files/package-root.js';
 import { REQUESTER_VARIABLE } from '../../util/requester.js';
 import { parseCommandLine } from '../parse.js';
 import { switchoverPlan } from '../text/json.js';
+import { DRY_RUNS, DryRunChild } from './dry-run-child.js';
 import { switchoverArguments } from './switchover-flags.js';
 import { describeFinding, isLoss, type Finding } from '../../domain/checks/finding.js';
 import { rowOf } from '../../domain/checks/finding-kinds.js';
@@ -26,6 +26,8 @@ const TRIAL_PATIENCE: Milliseconds = 15_000;
 const TRIAL_INTERVAL: Milliseconds = 3_000;
 
 const DONE: SwitchoverResult = { ending: 'done', failure: '' };
+
+const dryRuns = new DryRunChild();
 
 /**
  * Runs `pgcm failover` for an operation. As a process of its own, a switchover goes on if `supervise` dies, and its code
@@ -87,15 +89,16 @@ export async function planSwitchover(
   to: string,
   options: SwitchoverOverrides,
 ): Promise<Pick<SwitchoverPlan, 'refusals' | 'findings'> | undefined> {
-  const { status, output } = await outputOf(
-    spawnFailover(['--json', `--to=${to}`, '--dry-run=true'], options),
+  const plan = await dryRuns.run(to, JSON.stringify(options), () =>
+    spawnFailover(['--json', `--to=${to}`, '--dry-run=true'], options, DRY_RUNS),
   );
-  if (status !== exitStatus.refused && status !== exitStatus.done) return undefined;
-  return switchoverPlan.parse(output, 'the output of pgcm failover');
+  return plan === undefined
+    ? undefined
+    : switchoverPlan.parse(Buffer.from(plan), 'the output of pgcm failover');
 }
 
 async function outputOf(
-  child: ChildProcessByStdio<null, Readable, null>,
+  child: ChildProcessByStdio<Writable, Readable, null>,
 ): Promise<{ readonly status: number | null; readonly output: Buffer }> {
   const chunks: Buffer[] = [];
   child.stdout.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -108,9 +111,9 @@ export function spawnFailover(
   options: SwitchoverOverrides,
   attempt?: string,
   by?: string,
-): ChildProcessByStdio<null, Readable, null> {
+): ChildProcessByStdio<Writable, Readable, null> {
   return spawn(execPath, [programFile(), 'failover', ...args, ...switchoverArguments(options)], {
-    stdio: ['ignore', 'pipe', 'inherit'],
+    stdio: ['pipe', 'pipe', 'inherit'],
     detached: true,
     env: {
       ...env,

@@ -2,6 +2,7 @@ import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import { haveLeft, type Readers, type ReaderState } from '../../domain/routing/readers.js';
+import { restartsNext } from '../../operations/restart-needs.js';
 import { memberIn } from '../../domain/operations/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -46,6 +47,8 @@ export class ReaderDrain implements Service {
   /** When a session was last seen, or `#since`. */
   #seen: Milliseconds = 0;
   #isStopPlanned = false;
+  /** Whether `leaving` comes from `#beforeTurn`. */
+  #isEarly = false;
   #request: { readonly member: string; readonly stillWanted: StillWanted } | undefined;
 
   constructor(options: ReaderDrainOptions) {
@@ -107,7 +110,8 @@ export class ReaderDrain implements Service {
   }
 
   async #followPlans(signal: AbortSignal): Promise<void> {
-    const interval = (): Milliseconds | undefined => (this.#state === 'leaving' ? COUNT_INTERVAL : undefined);
+    const interval = (): Milliseconds | undefined =>
+      this.#state === 'leaving' && !this.#isEarly ? COUNT_INTERVAL : undefined;
     await periodically({ interval, first: 'at once', wake: this.#wake }, signal, async () => {
       const state = await this.#next(signal);
       if (state === this.#state) return;
@@ -125,7 +129,8 @@ export class ReaderDrain implements Service {
     const isAsked = shared.report(shared.trusted?.primary ?? '')?.drain === member;
     const { readers: isOpen, maintenance } = memberIn(shared.coordination?.spec, member);
     const isClosed = this.#isStopPlanned || !isOpen || maintenance;
-    if (!isAsked && !isClosed) return 'welcome';
+    if (!isAsked && !isClosed) return this.#beforeTurn(signal);
+    if (this.#isEarly) [this.#isEarly, this.#since] = [false, monotonic()];
     if (state === 'gone' || (state === 'none' && !isClosed)) return state;
     if (state !== 'leaving') this.#since = this.#seen = monotonic();
     const readers = await this.#count(signal);
@@ -152,6 +157,16 @@ export class ReaderDrain implements Service {
     else
       log.warn(events.nativeDrain, fields, 'drain-timeout has passed, so pgcm no longer waits for readers');
     return 'gone';
+  }
+
+  /** In a restart, a standby without readers spends its time without sessions before its turn. Readers stay until then. */
+  async #beforeTurn(signal: AbortSignal): Promise<ReaderState> {
+    const { member, shared } = this.#options;
+    const isNext = restartsNext(shared.coordination, member);
+    if (isNext && this.#isEarly) return 'leaving';
+    this.#isEarly = isNext && (await this.#count(signal))?.sessions === 0;
+    this.#seen = monotonic();
+    return this.#isEarly ? 'leaving' : 'welcome';
   }
 
   /** A PostgreSQL that does not answer has no readers to wait for. */

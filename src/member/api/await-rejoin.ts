@@ -9,6 +9,9 @@ import { until } from '../../util/time/until.js';
 
 export const REJOIN_INTERVAL: Milliseconds = 250;
 
+/** After a clean shutdown, PostgreSQL streams again within this limit. A longer start logs each look. */
+const EAGER = { every: 50, limit: 2_000 } satisfies Record<string, Milliseconds>;
+
 type OldPrimaryState =
   | { readonly kind: 'streaming' }
   | { readonly kind: 'standby' | 'primary' | 'down'; readonly problem: string };
@@ -51,7 +54,11 @@ export async function awaitRejoin(
     if (state.kind !== 'streaming') ({ problem } = state);
     return state.kind === 'streaming';
   };
-  if (!(await until(streams, { what: 'rejoin', every: REJOIN_INTERVAL, limit: order.timeout }, signal))) {
+  const eager = Math.min(EAGER.limit, order.timeout);
+  const isBack =
+    (await until(streams, { what: 'rejoin', every: EAGER.every, limit: eager }, signal)) ||
+    (await until(streams, { what: 'rejoin', every: REJOIN_INTERVAL, limit: order.timeout - eager }, signal));
+  if (!isBack) {
     throw rejoinTimeout(order, 'pgcm supervise starts PostgreSQL as a standby automatically', problem);
   }
   log.info(events.rejoinEnd, { primary: order.primary.name, already: false });

@@ -13,6 +13,8 @@ const ANSWERS_WITHIN: Milliseconds = 1_500;
 /** However slow the disks are, the inspection must end within its own limit. */
 const LONGEST_WAIT: Milliseconds = 4_000;
 const CHECK_INTERVAL: Milliseconds = 50;
+/** Within wal_writer_delay, when a healthy standby answers. */
+const EARLY_INTERVAL: Milliseconds = 15;
 
 /**
  * If pgcm cannot force a WAL receiver to reply, it checks how long the receiver has been silent. The receiver counts as
@@ -139,7 +141,7 @@ export async function inspectSenders(
         waited <= ownFlush + ANSWERS_WITHIN + 2 * one.flushTime,
     );
     if (!waiting || waited > LONGEST_WAIT || signal.aborted) return judged;
-    await sleep(CHECK_INTERVAL, signal);
+    await sleep(waited < 0 ? EARLY_INTERVAL : CHECK_INTERVAL, signal);
   }
 }
 

@@ -36,12 +36,16 @@ type ProxyConfig = Pick<
   'probe-port' | 'probe-user' | 'probe-database' | 'probe-password' | 'pgbouncer-config-file'
 >;
 
-/** @param bouncers the pooled PgBouncers, and the one of the session endpoint */
+/**
+ * @param bouncers the pooled PgBouncers, and the one of the session endpoint
+ * @param onLogin called when the role of the proxy has logged in to a member
+ */
 export function proxyTrials(
   config: ProxyConfig,
   etcd: Etcd,
   bouncers: readonly Pick<PgBouncer, 'ways' | 'loader' | 'waker' | 'waitLimits'>[],
   tls: PostgresTls | undefined,
+  onLogin?: (address: string) => void,
 ): ProxyTrials {
   const { 'probe-port': port, 'probe-user': user, 'probe-database': database } = config;
   const role = { port, user, database, password: config['probe-password'], tls, mayBePooled: true };
@@ -50,7 +54,10 @@ export function proxyTrials(
     withConnection({ ...role, socketDir: address, timeout: Infinity }, LOGIN_LIMIT, signal, (connection) =>
       connection.query('SELECT 1'),
     ).then(
-      () => ({ kind: 'passed' }),
+      () => {
+        onLogin?.(address);
+        return { kind: 'passed' };
+      },
       (error: unknown) => {
         signal.throwIfAborted();
         return trialOf(error);

@@ -190,6 +190,29 @@ describe('the probe of the primary', () => {
     await server.stop();
   });
 
+  it('lends its connection, but keeps it and answers in time if the borrowed statement waits for a lock', async (test) => {
+    const relay = await Relay.to(primary.port);
+    const probe = new PostgresRouteProbe({
+      ...{ port: relay.port, user: 'postgres', database: 'postgres', password: '' },
+      ...{ timeout: 10_000, keeps: true },
+    });
+    const admin = await primary.connect();
+    test.after(() => probe.close());
+    test.after(() => Promise.all([admin.end(), relay.close()]));
+    await admin.query('CREATE TABLE lent AS SELECT 1 AS one');
+    const borrow = (): ReturnType<typeof probe.borrow> => probe.borrow(address, 'TABLE lent', soon());
+    assert.equal(await borrow(), undefined);
+    await probe.find(address, soon());
+    assert.equal(await probe.borrow(parseAddress('127.0.0.2'), 'TABLE lent', soon()), undefined);
+    assert.deepEqual(await borrow(), [{ one: 1 }]);
+    await admin.query('BEGIN; LOCK lent');
+    assert.deepEqual(await Promise.all([borrow(), probe.find(address, soon())]), [
+      undefined,
+      { kind: 'writes' },
+    ]);
+    assert.equal(relay.connections, 1);
+  });
+
   it('the kept sessions of both daemons let a smart shutdown end, whoever runs the server', async () => {
     const server = await startPostgres();
     const login = {

@@ -6,7 +6,7 @@ import { unsafeSettings } from '../../src/adapters/postgres/settings/unsafe-sett
 import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
 import { Members } from './server-members.js';
-import { becomeServerUser } from './server-process.js';
+import { becomeServerUser, freePort } from './server-process.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -59,6 +59,27 @@ describe('the replication slots of a member', () => {
       await position(standby, 'pg01'),
       await standby.ask('SELECT redo_lsn::text FROM pg_control_checkpoint()'),
     );
+  });
+
+  it('the rounds of both members log in to the primary only if a slot can advance', async () => {
+    const members = ['pg01', 'pg02', 'pg03'];
+    const rounds = async (): Promise<void> => {
+      await keepSlots(primary.options, members, undefined, never);
+      // Nothing listens there.
+      await keepSlots(standby.options, members, { ...primary.upstream, port: await freePort() }, never);
+    };
+    const sessions = (): Promise<unknown> =>
+      primary.ask(
+        `SELECT array_agg(pid) FROM pg_stat_activity WHERE query LIKE '%pg_replication_slots%' AND pid <> pg_backend_pid()`,
+      );
+    await standby.ask(`SELECT pg_replication_slot_advance('pg03', pg_last_wal_replay_lsn())`);
+    await rounds();
+    const kept = await sessions();
+    assert.equal((kept as readonly unknown[]).length, 1);
+    await primary.ask('INSERT INTO t VALUES (1)');
+    await standby.catchesUpWith(primary);
+    await assert.rejects(rounds());
+    assert.deepEqual(await sessions(), kept);
   });
 
   it('pgcm finds settings that can lose commits or let slots fill the disk', async () => {

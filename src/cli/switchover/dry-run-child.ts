@@ -38,7 +38,7 @@ export class DryRunChild {
     const { value } = await lines.next();
     if (value === undefined) return undefined;
     this.#end();
-    this.#idle = { child, lines, key, timer: setTimeout(() => this.#end(), IDLE_LIMIT) };
+    this.#idle = { child, lines, key, timer: setTimeout(() => this.#end(), IDLE_LIMIT).unref() };
     return value;
   }
 

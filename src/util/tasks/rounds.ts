@@ -41,11 +41,11 @@ export const superviseRounds = {
   login: 5_000,
   /** Checks that PgBouncer answers. */
   bouncers: 5_000,
-  /** The primary looks for removed hosts among its standbys, and logs in to compare the hosts' roles with etcd. */
+  /** The primary looks for removed hosts among its standbys, and compares the hosts' roles with etcd. */
   removals: 5_000,
   /** With another cluster manager: brings back a primary that a dead switchover has stopped. */
   orphanedPrimary: 5_000,
-  /** Keeps the replication slots. A standby starts psql for it. */
+  /** Keeps the replication slots. A standby starts psql for it, if it has replayed new WAL. */
   slots: 10_000,
   /** Compares PostgreSQL's files with the spec. */
   spec: 10_000,

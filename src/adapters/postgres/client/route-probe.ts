@@ -2,6 +2,8 @@ import type { Address } from '../../../domain/address.js';
 import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import type { PrimaryProbe, ProbeFinding, RouteProbe } from '../../../domain/routing/route-probe.js';
 import type { Limit, Milliseconds } from '../../../domain/time.js';
+import { monotonic } from '../../../util/time/clock.js';
+import type { Row } from './connection.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { newClient, type Login, type NewClient } from './login.js';
 import { SAFE_SEARCH_PATH } from '../../../domain/routing/session-settings.js';
@@ -24,11 +26,17 @@ const TIMEOUT: Milliseconds = 1_000;
 /** The kept connection gets this fraction of the timeout. After that, `find` tries a new connection. */
 const KEPT_SHARE = 0.3;
 
+const BORROWED_LIMIT: Milliseconds = 150;
+
+/** PostgreSQL logs each statement that fails. */
+const PAUSE_AFTER_FAILURE: Milliseconds = 60_000;
+
 /** Connects to the server that etcd lists as the primary, and asks whether it accepts writes. */
 export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
   readonly #options: PostgresRouteProbeOptions;
   readonly #shutdown = new ShutdownCheck(() => this.close());
   #kept: ProbeSession | undefined;
+  #lendsFrom: Milliseconds = 0;
   #onEnd: (address: Address) => void = () => undefined;
 
   constructor(options: PostgresRouteProbeOptions) {
@@ -61,6 +69,26 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
     } catch (error) {
       return findingOf(error);
     }
+  }
+
+  /**
+   * Runs a statement on the connection that `find` has kept open, and so without a login. It gets so little time that
+   * the probe behind it is not late.
+   * @returns undefined if there is no such connection, or if the statement fails. The caller then logs in itself.
+   */
+  async borrow(address: Address, sql: string, signal: AbortSignal): Promise<readonly Row[] | undefined> {
+    const kept = this.#kept;
+    if (kept?.isOpen !== true || kept.address !== address || monotonic() < this.#lendsFrom) return undefined;
+    const limited = `SET LOCAL statement_timeout = ${BORROWED_LIMIT}; ${sql}`;
+    return runWithDeadline(this.#what(address), TIMEOUT, signal, () => kept.query(limited)).catch(() => {
+      this.#lendsFrom = monotonic() + PAUSE_AFTER_FAILURE;
+      return undefined;
+    });
+  }
+
+  /** Tells the probe that a login has just worked, so that it needs none of its own to rule out a shutdown. */
+  noteLogin(address: string): void {
+    if (this.#kept?.address === address) this.#shutdown.postpone();
   }
 
   close(): void {
@@ -142,6 +170,7 @@ class ProbeSession {
   readonly address: Address;
   readonly #pg: NewClient;
   #isOpen = true;
+  #last: Promise<unknown> = Promise.resolve();
 
   /** @param onEnd called when the server has closed the connection, but not after `destroy` */
   constructor(login: Omit<Login, 'host'>, address: Address, onEnd: () => void = () => undefined) {
@@ -171,8 +200,14 @@ class ProbeSession {
    * @throws any error from the `pg` library
    */
   async ask(question: string): Promise<boolean> {
-    const results = [await this.#pg.client.query<{ writes?: unknown }>(question)].flat();
-    return results.flatMap(({ rows }) => rows)[0]?.writes === true;
+    return (await this.query(question))[0]?.['writes'] === true;
+  }
+
+  /** Statements take turns. */
+  async query(sql: string): Promise<readonly Row[]> {
+    const answer = this.#last.then(() => this.#pg.client.query<Row>(sql));
+    this.#last = answer.catch(() => undefined);
+    return [await answer].flat().flatMap(({ rows }) => rows);
   }
 
   /** Ends the connection without waiting for the server, which may be frozen. */

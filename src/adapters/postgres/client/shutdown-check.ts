@@ -35,6 +35,11 @@ export class ShutdownCheck {
     attempt.connect().then(onResult, onResult);
   }
 
+  /** Call this when another login to the same server has worked. */
+  postpone(): void {
+    this.#dueAt = monotonic() + INTERVAL;
+  }
+
   /** Call this when the session is closed. */
   reset(): void {
     this.#attempt?.close();

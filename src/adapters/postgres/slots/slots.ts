@@ -9,7 +9,7 @@ import { keepCopies } from './slot-copies.js';
 import { limitSlots } from './slot-limit.js';
 import { XminRelease } from './slot-xmin.js';
 import { statePath } from '../../../util/files/state-paths.js';
-import { RoundLogin } from '../client/round-login.js';
+import { withKeptLogin, type RoundLogin } from '../client/round-login.js';
 import { readState } from '../../../util/files/state-reader.js';
 
 /**
@@ -29,21 +29,22 @@ export async function keepSlots(
   last?: (connection: Connection) => Promise<void>,
 ): Promise<void> {
   const slots = members.filter((name) => name !== options.member).map(slotOf);
-  const login = new RoundLogin(options.local);
-  const steps = [
-    () => createAndDrop(options, login, slots, signal),
-    () => limitSlots(options, login, signal),
-    () => xmins.update(login, slots, signal),
-    () => primary && followPrimary(options, login, slots, primary, signal),
-    () => primary && keepCopies(options, primary, signal),
-    () => last && login.step(signal, last),
-  ];
-  // Each step protects the disk or the tables by itself, so a step that fails must not prevent the others.
   const errors: unknown[] = [];
-  for (const step of steps) {
-    if (errors.length === 0 || !signal.aborted) await step()?.catch((error: unknown) => errors.push(error));
-  }
-  login.close();
+  await withKeptLogin(options.local, async (login) => {
+    const steps = [
+      () => createAndDrop(options, login, slots, signal),
+      () => limitSlots(options, login, signal),
+      () => xmins.update(login, slots, signal),
+      () => primary && followPrimary(options, login, slots, primary, signal),
+      () => primary && keepCopies(options, primary, signal),
+      () => last && login.step(signal, last),
+    ];
+    // Each step protects the disk or the tables by itself, so a step that fails must not prevent the others.
+    for (const step of steps) {
+      if (errors.length === 0 || !signal.aborted) await step()?.catch((error: unknown) => errors.push(error));
+    }
+    if (primary !== undefined) login.close();
+  });
   if (errors.length > 0) throw errors[0];
 }
 
@@ -69,7 +70,15 @@ async function followPrimary(
   primary: Upstream,
   signal: AbortSignal,
 ): Promise<void> {
-  const positions = await slotsOf(options, primary, signal);
+  // No slot advances beyond the replay. So an idle cluster spares the primary this login.
+  const behind = await login.step(signal, (connection) =>
+    connection.query(
+      `SELECT FROM pg_replication_slots
+       WHERE slot_name = ANY ($1::text[]) AND slot_name <> $2 AND restart_lsn < pg_last_wal_replay_lsn()`,
+      [slots, slotOf(primary.name)],
+    ),
+  );
+  const positions = behind.length === 0 ? {} : await slotsOf(options, primary, signal);
   await login.step(signal, (connection) => advance(connection, slots, slotOf(primary.name), positions));
 }
 

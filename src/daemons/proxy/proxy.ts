@@ -10,11 +10,9 @@ import { TemplatedOutput } from '../../proxy/outputs/templated-output.js';
 import { BouncerAbilities } from '../../adapters/pgbouncer/abilities.js';
 import { PgBouncerIni, type PgBouncerIniOptions } from '../../adapters/pgbouncer/pgbouncer-ini.js';
 import { SiteCopy } from '../../adapters/pgbouncer/loading/site-copy.js';
-import { askClients } from '../../adapters/postgres/client/clients.js';
 import { HandshakeProbe } from '../../adapters/postgres/client/handshake-probe.js';
 import type { PostgresTls } from '../../adapters/postgres/client/login.js';
 import { PostgresRouteProbe } from '../../adapters/postgres/client/route-probe.js';
-import type { ProxyParts } from './daemon.js';
 import { SLOWEST_ANSWER } from '../../proxy/holding/patient-probe.js';
 import { sdNotify } from '../../util/sd-notify.js';
 import { Vitals } from '../../util/tasks/vitals.js';
@@ -22,7 +20,7 @@ import { SocketCutter } from '../../util/net/socket-cutter.js';
 import type { Command } from '../../cli/context.js';
 import { clientAnswers } from './client-answers.js';
 import { certificates, isOwnEtcd, followOptions, openEtcd, postgresTls, runDaemon } from '../parts.js';
-import { consoleUsersOf } from './console-users.js';
+import { clientList } from './clients.js';
 import { detourFeed } from './detours.js';
 import { endpointsOf } from './endpoints.js';
 import { proxyHttp } from './http.js';
@@ -33,7 +31,6 @@ import { thisMachine } from '../identity/machine.js';
 import { poolFeed } from './pools.js';
 import { EtcdSpecPools } from '../../adapters/etcd/stores/operations/spec-pools.js';
 import { processorTime } from '../../adapters/pgbouncer/pools/processor-time.js';
-import { copyRules } from './rules.js';
 import { isRestarting, runtimeFolder } from './runtime.js';
 import { stagedFiles } from './staging.js';
 import { installedNotices } from '../../operations/recovery/installed.js';
@@ -44,7 +41,6 @@ import { proxyTrials } from '../trials.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { wireProxy } from './wiring.js';
 import { bouncersOf } from '../bouncers.js';
-import { RoundLogin } from '../../adapters/postgres/client/round-login.js';
 import { holdFile } from '../../proxy/holding/hold-file.js';
 import { configuredServers } from '../../adapters/pgbouncer/configured-servers.js';
 import type { PathTools } from '../../proxy/endpoints/path-check.js';
@@ -113,9 +109,13 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
     }),
     processorTime,
     waitingClients,
-    trials: proxyTrials(config, etcd, writing, toPostgres),
+    trials: proxyTrials(config, etcd, writing, toPostgres, (address) => probe?.noteLogin(address)),
     outputs: config.output.map((output) => new TemplatedOutput(output)),
-    clients: clientList(config, toPostgres),
+    clients: clientList(config, {
+      tls: toPostgres,
+      probe,
+      bouncers: [...writing, ...(endpoints.readOnly ? [endpoints.readOnly.bouncer] : [])],
+    }),
     routeProbe: (timeout) => routeProbe(config, toPostgres, timeout),
     primaryProbe: probe ?? handshakeProbe(config),
     paths: pathTools(config, bouncerConfig, toPostgres),
@@ -234,33 +234,6 @@ function pathTools(
       const withLogin = mayBeForeign ? undefined : routeProbe(once, tls, SLOWEST_ANSWER);
       return (withLogin ?? handshakeProbe(once)).find(host as Address, signal);
     },
-  };
-}
-
-function clientList(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): ProxyParts['clients'] {
-  const { 'pgbouncer-users-file': file, 'probe-port': port, 'probe-user': user } = config;
-  const hasRules = config['pgbouncer-hba-file'] !== '';
-  if (file === '' && hasRules) throw new PgcmError('usage', 'pgbouncer-hba-file needs pgbouncer-users-file');
-  if (file === '') return undefined;
-  const [database, password] = [config['probe-database'], config['probe-password']];
-  const timeout = config['pgbouncer-timeout'];
-  const login = { port, user, database, password, tls, timeout, mayBePooled: true };
-  let round: RoundLogin | undefined;
-  const loginTo = (primary: Address): RoundLogin =>
-    (round ??= new RoundLogin({ ...login, socketDir: primary }));
-  return {
-    file,
-    admin: { name: config['pgbouncer-user'], secret: config['pgbouncer-password'] },
-    ask: (primary, signal) => loginTo(primary).step(signal, (session) => askClients(session, user)),
-    logOut() {
-      round?.close();
-      round = undefined;
-    },
-    consoleUsers: (signal) => consoleUsersOf(config, signal),
-    copyRules: hasRules
-      ? (primary, signal) =>
-          loginTo(primary).step(signal, (connection) => copyRules(config, connection, signal))
-      : undefined,
   };
 }
 

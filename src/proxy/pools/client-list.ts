@@ -85,7 +85,7 @@ export class ClientList implements Service {
     this.#options = options;
   }
 
-  /** Each round logs in anew, so it shows whether PgBouncer could replace a connection now. */
+  /** While the pools have connections, each round logs in anew. So it shows whether PgBouncer could replace a connection now. */
   get areLoginsSlow(): boolean {
     return this.#waitingSince !== undefined && monotonic() - this.#waitingSince >= SLOW_LOGIN;
   }

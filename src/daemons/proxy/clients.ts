@@ -1,0 +1,71 @@
+import type { ConfigOf } from '../../config/options.js';
+import type { Address } from '../../domain/address.js';
+import { PgcmError } from '../../domain/errors.js';
+import type { Bouncer } from '../../domain/routing/bouncer.js';
+import { askClients } from '../../adapters/postgres/client/clients.js';
+import type { Session } from '../../adapters/postgres/client/connection.js';
+import type { PostgresTls } from '../../adapters/postgres/client/login.js';
+import { RoundLogin } from '../../adapters/postgres/client/round-login.js';
+import type { PostgresRouteProbe } from '../../adapters/postgres/client/route-probe.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
+import { consoleUsersOf } from './console-users.js';
+import type { ProxyParts } from './daemon.js';
+import { copyRules } from './rules.js';
+
+const POOLS_LIMIT: Milliseconds = 200;
+
+export interface ClientSources {
+  readonly tls: PostgresTls | undefined;
+  readonly probe: Pick<PostgresRouteProbe, 'borrow'> | undefined;
+  /** All PgBouncers of this host. */
+  readonly bouncers: readonly Pick<Bouncer, 'pools'>[];
+}
+
+/**
+ * How the proxy gets the roles and rules from the primary. While a PgBouncer has connections to PostgreSQL, each round
+ * logs in anew, which shows whether these could be replaced (`areLoginsSlow`). Otherwise the probe's connection will do.
+ */
+export function clientList(
+  config: ConfigOf<'proxy'>,
+  { tls, probe, bouncers }: ClientSources,
+): ProxyParts['clients'] {
+  const { 'pgbouncer-users-file': file, 'probe-port': port, 'probe-user': user } = config;
+  const hasRules = config['pgbouncer-hba-file'] !== '';
+  if (file === '' && hasRules) throw new PgcmError('usage', 'pgbouncer-hba-file needs pgbouncer-users-file');
+  if (file === '') return undefined;
+  const [database, password] = [config['probe-database'], config['probe-password']];
+  const timeout = config['pgbouncer-timeout'];
+  const login = { port, user, database, password, tls, timeout, mayBePooled: true };
+  let round: { readonly login: RoundLogin; readonly isIdle: Promise<boolean> } | undefined;
+  const sessionAt = (primary: Address, signal: AbortSignal): Session => {
+    round ??= { login: new RoundLogin({ ...login, socketDir: primary }), isIdle: areIdle(bouncers, signal) };
+    const { login: own, isIdle } = round;
+    return {
+      query: async (sql) =>
+        ((await isIdle) ? await probe?.borrow(primary, sql, signal) : undefined) ??
+        own.step(signal, (connection) => connection.query(sql)),
+    };
+  };
+  return {
+    file,
+    admin: { name: config['pgbouncer-user'], secret: config['pgbouncer-password'] },
+    ask: (primary, signal) => askClients(sessionAt(primary, signal), user),
+    logOut() {
+      round?.login.close();
+      round = undefined;
+    },
+    consoleUsers: (signal) => consoleUsersOf(config, signal),
+    copyRules: hasRules
+      ? (primary, signal) => copyRules(config, sessionAt(primary, signal), signal)
+      : undefined,
+  };
+}
+
+/** False if a PgBouncer does not say at once. Its silence must not look like a slow login. */
+function areIdle(bouncers: ClientSources['bouncers'], signal: AbortSignal): Promise<boolean> {
+  return runWithDeadline('asking PgBouncer for its pools', POOLS_LIMIT, signal, async (on) => {
+    const pools = await Promise.all(bouncers.map((bouncer) => bouncer.pools(on)));
+    return pools.flat().every(({ servers }) => servers === 0);
+  }).catch(() => false);
+}

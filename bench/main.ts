@@ -65,7 +65,7 @@ const status = await runProgram('bench', async (signal) => {
   const print = stopwatch((line) => console.error(line));
   const runs = wholeNumber(
     'runs',
-    values.runs ?? (bench === 'weather' || bench === 'commands' ? '3' : '5'),
+    values.runs ?? (bench === 'weather' ? '3' : bench === 'commands' ? '2' : '5'),
     1,
   );
   if (bench === 'outage') {
@@ -84,7 +84,7 @@ const status = await runProgram('bench', async (signal) => {
       ...{ runs, release: values.release, print, signal },
     });
     console.log(JSON.stringify(report));
-    return 0;
+    return report.failures.length === 0 ? 0 : 1;
   }
   if (bench === 'pooler') {
     const seconds = wholeNumber('seconds', values.seconds ?? '10', 1);

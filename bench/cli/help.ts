@@ -42,7 +42,7 @@ Benchmarks
   idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?
   outage      How soon does a proxy use a new primary after all etcd members have been killed, or frozen?
   commands    How long do the everyday commands take, compared with another commit and with patronictl? Also counts the
-              logins at an idle primary, and prints a table in Markdown.
+              logins at an idle primary, and prints a table in Markdown. If a part fails, the exit status is 1.
   start       How long do \`pgcm --help\` and \`pgcm version\` take on a host with the Debian package?
   pooler      How much throughput does pgbench lose through the pooled endpoint, with and without its reset, and the session endpoint?
 
@@ -167,7 +167,7 @@ Options of \`outage\` and \`start\`
   --seconds SECONDS   only with \`outage\`: how long etcd is down (10)
 
 Options of \`commands\`
-  --runs N            number of runs of \`failover\` and \`restart\`; the other commands run twice as often (3)
+  --runs N            number of runs of \`failover\` and \`restart\`; the other commands run twice as often (2)
   --only NAME,...     measure only these contenders: pgcm, against, patroni
   --against COMMIT    the other commit (the last release)
   --size SIZE         measure only this cluster: small, or large with 100 databases and 1,000 roles

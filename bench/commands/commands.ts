@@ -2,6 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../../playground/client.js';
 import { asPostgres } from '../../playground/cluster.js';
+import { messageOf } from '../../playground/errors.js';
 import { sql } from '../cluster/cluster.js';
 import { primaryOf } from '../cluster/replication.js';
 import { runNumbers } from '../common/benchmark.js';
@@ -43,6 +44,7 @@ export interface CommandsReport {
   readonly bench: 'commands';
   readonly against: string;
   readonly figures: readonly CommandFigures[];
+  readonly failures: readonly string[];
 }
 
 const QUICK_FACTOR = 2;
@@ -51,48 +53,63 @@ const DISRUPTIVE: readonly CommandName[] = ['failover', 'restart'];
 /** The daemons still have work just after a boot, a change or a promotion. */
 const REST_MS = 1_500;
 
+/** Runs one part of the benchmark. A failure is noted, and the other parts are still measured. */
+type Attempt = <T>(what: string, work: () => Promise<T>) => Promise<T | undefined>;
+
 export async function benchCommands(options: CommandsOptions): Promise<CommandsReport> {
-  const { against, print } = options;
-  const figures: CommandFigures[] = [];
+  const { against, print, signal } = options;
+  const [figures, failures] = [[] as CommandFigures[], [] as string[]];
+  const attempt: Attempt = (what, work) =>
+    work().catch((error: unknown) => {
+      signal.throwIfAborted();
+      failures.push(`${what}: ${messageOf(error)}`);
+      print(`failed: ${what}: ${messageOf(error)}`);
+      return undefined;
+    });
   for (const name of options.managers) {
     const manager = await managerOf(name, options);
-    await manager.withCluster(async (playground) => {
+    const measure = async (playground: Playground): Promise<void> => {
       for (const size of options.sizes) {
         print(`== ${name}, ${size}`);
         if (size === 'large') await grow(playground);
-        const commands_ms = await timeAll(playground, manager, options);
-        const logins_per_second =
-          size === 'small' ? await manager.idleLogins?.(playground, options.seconds) : undefined;
+        const commands_ms = await timeAll(playground, manager, options, attempt);
+        const count = async (): Promise<number | undefined> =>
+          manager.idleLogins?.(playground, options.seconds);
+        const logins_per_second = size === 'small' ? await attempt('logins', count) : undefined;
+        if (logins_per_second !== undefined) print(`${logins_per_second} logins a second`);
         figures.push({ manager: name, size, commands_ms, logins_per_second });
       }
-    });
+    };
+    await attempt(name, () => manager.withCluster(measure));
   }
   for (const line of commandTable(figures, against)) print(line);
-  return { bench: 'commands', against, figures };
+  return { bench: 'commands', against, figures, failures };
 }
 
 async function timeAll(
   playground: Playground,
   manager: CommandManager,
   { runs, print, signal }: CommandsOptions,
+  attempt: Attempt,
 ): Promise<CommandFigures['commands_ms']> {
-  const settle = async (): Promise<void> => {
+  const settle = async (): Promise<string> => {
     await manager.settle(playground);
     await delay(REST_MS, undefined, { signal });
+    return (await primaryOf(playground)).name;
   };
   const found: CommandFigures['commands_ms'] = {};
-  await settle();
+  let primary = await settle();
   for (const name of commandNames) {
     const command = manager.commands[name];
     if (command === undefined) continue;
     const isDisruptive = DISRUPTIVE.includes(name);
     const times: number[] = [];
     for (const run of runNumbers(isDisruptive ? runs : QUICK_FACTOR * runs)) {
-      const { name: primary } = await primaryOf(playground);
-      times.push(await timed(playground, primary, command(primary, run), signal));
-      if (isDisruptive) await settle();
+      const time = await attempt(name, () => timed(playground, primary, command(primary, run), signal));
+      if (time !== undefined) times.push(time);
+      if (isDisruptive) primary = await settle();
     }
-    found[name] = spread(times);
+    if (times.length > 0) found[name] = spread(times);
     print(`${name}: ${times.join(', ')} ms`);
   }
   return found;

@@ -71,6 +71,7 @@ export const allCommands: Commands = {
   recover: () => import('./recovery/recover.js'),
   salvage: () => import('./recovery/salvage.js'),
   rejoin: () => import('./recovery/rejoin.js'),
+  'repair-role': () => import('./recovery/repair-role.js'),
   'repair-etcd': () => import('./recovery/repair-etcd.js'),
   'recover-data': () => import('./recovery/recover-data.js'),
   status: () => import('./status/status.js'),

@@ -56,7 +56,10 @@ export const commandGroups: readonly CommandGroup[] = [
       'vip',
     ],
   },
-  { task: 'Back it up and repair it', topics: ['backup', 'restore', 'rebuild', 'cleanup', 'adopt'] },
+  {
+    task: 'Back it up and repair it',
+    topics: ['backup', 'restore', 'rebuild', 'cleanup', 'adopt', 'repair-role'],
+  },
   { task: 'Recover from lost hosts', topics: ['recover', 'salvage', 'rejoin', 'repair-etcd'] },
   {
     task: 'Update and remove hosts',
@@ -188,6 +191,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     examples: ['pgcm rejoin', 'pgcm rejoin --member-name pg04'],
     options: ['member-name', 'yes', 'dry-run'],
   },
+  'repair-role': { examples: ['pgcm repair-role'], options: [] },
   'repair-etcd': { examples: ['pgcm repair-etcd'], options: ['member-address', 'dry-run'] },
   follow: { examples: ['runuser -u postgres -- pgcm follow run'], options: [] },
   'recover-data': { examples: ['runuser -u postgres -- pgcm recover-data look'], options: [] },

@@ -145,7 +145,7 @@ describe('ordinary faults, and the commands that status gives for them', () => {
   /** Runs the `pgcm` command with which this advice ends. */
   async function follow(advice: string): Promise<string> {
     const command = /(?:[Rr]un|run on pg0\d): pgcm (.*?)(?:\. |$)/.exec(advice)?.[1] ?? assert.fail(advice);
-    const words = shell(`printf '%s\\n' ${command}`, '').trimEnd().split('\n');
+    const words = shell(`printf '%s\\n' ${command}`, '').split('\n').slice(0, -1);
     const { status, stdout, stderr } = await (await cluster.primary()).pgcm(...words);
     assert.equal(status, 0, stdout + stderr);
     return stdout;
@@ -214,5 +214,19 @@ describe('ordinary faults, and the commands that status gives for them', () => {
     const { way_out: next } = await shown('work-left-behind');
     await standby.ask(next.split(`on ${standby.name}: `)[1] ?? assert.fail(next));
     await gone('work-left-behind');
+  });
+
+  it("a changed role of the standbys is put back, and one host's wrong password is not blamed on it", async () => {
+    const [primary, standby] = await roles();
+    for (const change of [`PASSWORD 'earlier'`, 'NOLOGIN', 'NOREPLICATION', `VALID UNTIL '2000-01-01'`]) {
+      await primary.ask(`ALTER ROLE replicator ${change}`);
+      const { way_out: next } = await shown('standby-role-changed');
+      assert.equal((await standby.pgcm('repair-role')).status, 3);
+      await follow(next);
+      await gone('standby-role-changed', 'replication-login-fails');
+    }
+    standby.setPassword('wrong');
+    await shown('replication-login-fails');
+    await gone('standby-role-changed');
   });
 });

@@ -43,6 +43,7 @@ describe('the roles in etcd', () => {
       'salvage',
       'rejoin',
       'repair-etcd',
+      'repair-role',
     ];
     const likeConfig = [
       'member',

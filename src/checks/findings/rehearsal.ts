@@ -4,6 +4,7 @@ import { groupsOf } from '../../domain/groups.js';
 import { primariesOf, valueOf, type Facts } from '../observe.js';
 import { losesMajority } from './majority.js';
 import { livingProxies } from './proxies.js';
+import { withChangedRole } from './server/roles.js';
 import { asNotice, type Finding } from '../../domain/checks/finding.js';
 import { rehearsed, witnesses } from '../../domain/problems/findings/rehearsal.js';
 import { foreign } from '../../domain/problems/problem.js';
@@ -118,7 +119,7 @@ export function failoverFindings(facts: Facts): readonly Finding[] {
   });
   // A function that works nowhere is a leftover, and no failover changes that.
   const concerns = groupedByCause(relevant).map((group) => {
-    const found = findingOf(group);
+    const found = withChangedRole(findingOf(group), facts);
     return group[0].part === 'library' && sharesFailure(primary, group[0], all) ? asNotice(found) : found;
   });
   const byHosts = groupsOf(concerns, ({ hosts }) => hosts);
@@ -153,5 +154,7 @@ export function rehearsalFindings(facts: Facts, target: string | undefined): rea
     ...describeFailures(blocking),
     ...unproven(facts).filter(({ hosts }) => hosts.includes(target)),
     ...describeFailures(others).map(asNotice),
-  ].slice(0, 2 * MOST_FINDINGS);
+  ]
+    .slice(0, 2 * MOST_FINDINGS)
+    .map((one) => ({ ...withChangedRole(one, facts), weight: one.weight }));
 }

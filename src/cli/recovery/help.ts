@@ -46,6 +46,14 @@ export const recoveryTexts = {
     ],
     statuses,
   },
+  'repair-role': {
+    summary: 'let the standbys log in again after their role was changed',
+    about: [
+      'Run this command as root on the primary if `pgcm status` names it. It gives the role of the standbys (standby-user) the ' +
+        "password from this host's password file, and lets it log in and replicate without limits. It creates the role if it was dropped.",
+    ],
+    statuses,
+  },
   'recover-data': {
     summary: "work on PostgreSQL's files for a recovery",
     about: [

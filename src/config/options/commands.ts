@@ -27,6 +27,7 @@ export const commandNames = [
   'salvage',
   'rejoin',
   'repair-etcd',
+  'repair-role',
   'recover-data',
   'status',
   'history',
@@ -67,7 +68,7 @@ export type CommandName = (typeof commandNames)[number];
 
 export const daemons = ['supervise', 'proxy'] as const;
 export const recovering = ['recover', 'recover-data', 'salvage', 'rejoin'] as const;
-export const native = ['supervise', 'create', 'follow', 'restore', ...recovering] as const;
+export const native = ['supervise', 'create', 'follow', 'restore', 'repair-role', ...recovering] as const;
 /** The commands that request an operation, and those that also only look at operations. */
 export const requesting = [
   'config',

@@ -32,8 +32,8 @@ export const rehearsalParts = [
   'etcd-link',
 ] as const;
 
-/** What decides the advice for a failed login. `closed`: by pg_hba.conf, NOLOGIN or ALLOW_CONNECTIONS. */
-export const failureCauses = ['password', 'no-connect', 'closed', 'lost-memory', 'damaged'] as const;
+/** What decides the advice for a failed login. `closed`: by pg_hba.conf, NOLOGIN or ALLOW_CONNECTIONS. `role`: it may not replicate. */
+export const failureCauses = ['password', 'no-connect', 'closed', 'role', 'lost-memory', 'damaged'] as const;
 
 export type FailureCause = (typeof failureCauses)[number] | 'unknown';
 

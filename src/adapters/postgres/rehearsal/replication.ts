@@ -12,6 +12,9 @@ import { causeOfLogin } from './causes.js';
 /** psql has no SQLSTATE for a failed login. */
 const BUSY = /timeout expired|the database system is|administrator command|too many clients/;
 
+const OF_ROLE =
+  /is not permitted to log in|role ".*" does not exist|to start (walsender|WAL sender)|too many connections for role/;
+
 /**
  * Opens a replication connection as the WAL receiver would: with libpq, and with the same password file and
  * certificates. It asks for no WAL.
@@ -35,7 +38,11 @@ export async function tryReplication(
     if (status === 0) return { kind: 'passed' };
     const lines = stderr.replace(/psql: error: |connection to server at .*? failed: |FATAL: +/g, '').trim();
     const why = lines.replace(/\s*\n\s*/g, '; ');
-    return { kind: BUSY.test(why) ? 'busy' : 'failed', why, cause: causeOfLogin({ message: why }) };
+    return {
+      kind: BUSY.test(why) ? 'busy' : 'failed',
+      why,
+      cause: OF_ROLE.test(why) ? 'role' : causeOfLogin({ message: why }),
+    };
   } catch (error) {
     signal.throwIfAborted();
     return { kind: hasCode(error, 'timed-out') ? 'busy' : 'failed', why: describeError(error) };

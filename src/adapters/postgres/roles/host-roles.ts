@@ -57,7 +57,7 @@ const CREATE_FILTER = `
   GRANT EXECUTE ON FUNCTION pgcm.served_clients() TO ${PROXY_ROLE}`;
 
 /** The statements have hashes, which the log must not show. A new standby may need its role before it confirms commits. */
-const WRITING = [
+export const WRITING = [
   ...['default_transaction_read_only = off', 'synchronous_commit = local', `lock_timeout = '200ms'`],
   ...['log_statement = none', 'log_min_duration_statement = -1', 'log_min_error_statement = panic'],
   'pg_stat_statements.track = none',

@@ -34,10 +34,12 @@ export function conninfoTo(
   return [format(parameters), standbyConninfo.trim(), format(last)].filter((part) => part !== '').join(' ');
 }
 
-/** Returns the value that libpq would use for the parameter `options` of this connection string. */
-export function optionsIn(conninfo: string): string {
+export const optionsIn = (conninfo: string): string => parameterIn(conninfo, 'options');
+
+/** Returns the value that libpq would use for this parameter of a connection string, or ''. */
+export function parameterIn(conninfo: string, wanted: string): string {
   const parameters = [...conninfo.matchAll(/(\w+)\s*=\s*(?:'((?:\\.|[^\\'])*)'|((?:\\.|[^\\\s])*))/gs)];
-  const [, , quoted, bare] = parameters.filter(([, name]) => name === 'options').at(-1) ?? [];
+  const [, , quoted, bare] = parameters.filter(([, name]) => name === wanted).at(-1) ?? [];
   return (quoted ?? bare ?? '').replace(/\\(.)/gs, '$1');
 }
 

@@ -230,7 +230,7 @@ describe("PgBouncer's console", () => {
       { ...(await pool()), longestWait: 0 },
       {
         ...{ database: 'app', user: 'postgres', poolMode: 'transaction' },
-        ...{ clientsWaiting: 0, longestWait: 0, servers: 1 },
+        ...{ clients: 1, clientsWaiting: 0, longestWait: 0, servers: 1 },
       },
     );
     await bouncer.pause(['app'], soon());

@@ -23,6 +23,7 @@ for (const version of ['old', 'new'] as const) {
       const admin = await postgres.connect();
       for (const name of ['shop', 'blog', ODD])
         await admin.query(`CREATE DATABASE ${admin.escapeIdentifier(name)}`);
+      await admin.query('CREATE ROLE visitor LOGIN');
       await admin.end();
     });
     after(() => postgres.stop());
@@ -128,6 +129,32 @@ for (const version of ['old', 'new'] as const) {
       await host.pooled.kill();
       await host.pooled.start();
       assert.equal(await sizeOf('shop'), 6);
+    });
+
+    it("share the host's limit among pools with their own sizes", async () => {
+      await start();
+      await use({ 'host-connections': '8', 'database.shop.pool-size': '7', 'database.blog.pool-size': '7' });
+      const [done, served] = [new AbortController(), { shop: 0, blog: 0 }];
+      const work = async (database: keyof typeof served, user: string): Promise<void> => {
+        const one = await host.connect('pooled', { database, user });
+        clients.push(one);
+        for (; !done.signal.aborted; served[database] += 1) await one.query('SELECT pg_sleep(0.05)');
+      };
+      const working = Array.from({ length: 10 }, () => [
+        work('shop', 'postgres'),
+        work('blog', 'visitor'),
+      ]).flat();
+      const sizes = async (): Promise<string> =>
+        (await host.pooled.bouncer.pools(never)).map(({ servers }) => servers).join();
+      try {
+        await eventually(async () => (await sizes()) === '4,4', { limit: 30_000 });
+        const before = { ...served };
+        await eventually(() => served.shop > before.shop + 50 && served.blog > before.blog + 50);
+        await eventually(() => host.state?.strain?.full.length === 1);
+      } finally {
+        done.abort();
+        await Promise.all(working);
+      }
     });
 
     it('stop growing just before a pause', async () => {

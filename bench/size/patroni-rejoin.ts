@@ -3,7 +3,7 @@ import { sql, waitUntilNothingMissing } from '../cluster/cluster.js';
 import { missingReplication, primaryOf } from '../cluster/replication.js';
 import { withPlayground, type PlaygroundChoice } from '../cluster/with-playground.js';
 import { patroni } from '../peers/patroni.js';
-import { bootAndRejoin, untilReplayed } from './return.js';
+import { bootAndRejoin, saveEverywhere, untilReplayed } from './return.js';
 import { fill, killWhileWriting, makeDirty, WAL_SETTINGS, type Shape } from './size-data.js';
 import type { Details } from './size-table.js';
 import { whileWriting } from './writers.js';
@@ -32,6 +32,7 @@ export function patroniRejoin(
         await sql(playground, node.name, 'select pg_reload_conf()');
       }
       log(`Patroni's databases have ${await fill(playground, await primaryOf(playground), shape)} MB`);
+      await saveEverywhere(playground, signal);
       const rejoins: Details[] = [];
       while (rejoins.length < runs) {
         const lost = await primaryOf(playground);

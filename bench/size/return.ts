@@ -4,7 +4,7 @@ import { sql, waitUntilNothingMissing } from '../cluster/cluster.js';
 import { primaryOf } from '../cluster/replication.js';
 import { machineClock } from '../common/clock.js';
 import { watchPhases } from './phases.js';
-import { hasLastCommit, LONGEST_MS } from './size-data.js';
+import { checkpointOn, hasLastCommit, LONGEST_MS } from './size-data.js';
 import type { Details } from './size-table.js';
 
 /** Waits until `host` streams on a connection that is newer than this call. @returns that time */
@@ -70,4 +70,11 @@ export async function untilReplayed(playground: Playground, signal: AbortSignal)
     LONGEST_MS,
     signal,
   );
+}
+
+/** A standby that has just got all data still has it in its buffers, and would write it only after its promotion. */
+export async function saveEverywhere(playground: Playground, signal: AbortSignal): Promise<void> {
+  await checkpointOn(playground, (await primaryOf(playground)).name);
+  await untilReplayed(playground, signal);
+  await Promise.all((await playground.hosts('postgres')).map(({ name }) => checkpointOn(playground, name)));
 }

@@ -85,6 +85,10 @@ export async function fill(playground: Playground, primary: HostStatus, shape: S
   return Number(await sql(playground, primary.name, size));
 }
 
+export function checkpointOn(playground: Playground, host: string): Promise<void> {
+  return runLong(playground, host, psql('app'), 'checkpoint');
+}
+
 /** Begins with a checkpoint, so that each cluster has the same WAL to replay, whatever it has done before. */
 export function makeDirty(playground: Playground, primary: string): Promise<void> {
   return runLong(playground, primary, psql('app'), `checkpoint; ${DIRTY}`);

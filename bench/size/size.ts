@@ -8,6 +8,7 @@ import { lostAndDoubt } from '../common/measure.js';
 import { idsOnNode, makeTables } from '../load/under-load.js';
 import { Jobs, sizeSteps, untilComplete, type SizeStep } from './jobs.js';
 import { patroniRejoin } from './patroni-rejoin.js';
+import { saveEverywhere } from './return.js';
 import { fill, requireSameBooks, WAL_SETTINGS, type Shape } from './size-data.js';
 import { Steps } from './size-steps.js';
 import { describeDetails, ratiosOf, type Details, type Ratios, type StepFigures } from './size-table.js';
@@ -59,6 +60,7 @@ async function measure(playground: Playground, options: SizeOptions): Promise<Ow
   const megabytes = await fill(playground, primary, shape);
   await makeTables(playground, primary.name);
   await untilComplete(playground, signal);
+  await saveEverywhere(playground, signal);
   print(`the databases have ${megabytes} MB`);
   const silence = await silenceOf(playground);
   if (silence !== undefined) print(describeSilence(silence));

@@ -1,6 +1,8 @@
 // The links and anchors of a Markdown page, as GitHub reads them.
 import { dirname, join } from 'node:path';
 
+export { anchorOf } from '../../src/util/text/anchors.js';
+
 export interface Link {
   /** Relative to the root of the repository. */
   readonly file: string;
@@ -20,11 +22,4 @@ export function linksIn(text: string, page: string): readonly Link[] {
       const [path = '', anchor = ''] = target.split('#');
       return { file: path === '' ? page : join(dirname(page), path), anchor };
     });
-}
-
-export function anchorOf(heading: string): string {
-  return heading
-    .toLowerCase()
-    .replace(/[^\p{L}\p{N}_ -]/gu, '')
-    .replaceAll(' ', '-');
 }

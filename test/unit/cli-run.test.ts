@@ -111,7 +111,7 @@ describe('explain', () => {
       const { status, stdout, stderr } = await pgcm(['explain', kind], { env });
       assert.deepEqual([status, stderr], [0, '']);
       assert.match(stdout, new RegExp(`^${kind}\\n {2}Means +\\S[^]*\\n {2}Risk +\\S[^]*\\n {2}Do +\\S`));
-      assert.equal(stdout.match(/^.{81,}$/gm), null);
+      assert.equal(stdout.match(/^(?! {2}See ).{81,}$/gm), null);
       assert.ok(listed.split(/\s+/).includes(kind), kind);
     }
   });

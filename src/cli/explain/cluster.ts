@@ -31,11 +31,13 @@ export const clusterGroup = {
       means: 'A newer pgcm has written to etcd.',
       risk: "The older pgcm cannot read all of the cluster's state, and no switchover works.",
       cure: 'Update pgcm on that host, and restart its services.',
+      see: ['install.md#update-pgcm'],
     },
     maintenance: {
       means: 'An administrator has turned off automatic starts, promotions and repairs.',
       risk: 'A lost primary is not replaced.',
       cure: 'When the work is done, run `pgcm maintenance off`.',
+      see: ['operations.md#maintenance-mode'],
     },
     'host-down': {
       means: 'The host of a standby is down. The switchover does not need it.',

@@ -4,6 +4,7 @@ import { editDistance } from '../../config/suggest.js';
 import { quote } from '../../domain/address.js';
 import type { Explanation } from '../../domain/checks/explanation.js';
 import type { FindingKind } from '../../domain/checks/finding-kinds.js';
+import { pageFile, placeInManual } from '../../util/files/manual-pages.js';
 import type { CommandOutput } from '../context.js';
 import { alertKinds, explainedGroups, explanations } from './catalogue.js';
 
@@ -36,6 +37,7 @@ function kindsNamed(name: string): readonly string[] {
 }
 
 function describe(kind: string, { means, risk, cure, see = [] }: Explanation): string {
+  const places = see.map(placeInManual);
   const remarks = explainedGroups.flatMap(({ title, remarks: all }) => {
     const remark = all?.[kind as FindingKind];
     return remark === undefined ? [] : labelled('', `${title}: ${remark}`);
@@ -46,7 +48,10 @@ function describe(kind: string, { means, risk, cure, see = [] }: Explanation): s
     ...labelled('Risk', risk),
     ...labelled('Do', cure),
     ...remarks,
-    ...see.flatMap((page, at) => labelled(at === 0 ? 'See' : '', `docs/${page}`)),
+    ...places.flatMap(({ file, heading }) => [
+      `  ${'See'.padEnd(LABEL_WIDTH - 2)}${file}`,
+      ...(heading === '' ? [] : labelled('', `under "${heading}"`)),
+    ]),
     '',
   ].join('\n');
 }
@@ -70,7 +75,7 @@ function list(): string {
 function noSuchFinding(name: string): string {
   const wanted = plainName(name);
   if (wanted.startsWith('pgcm'))
-    return `${quote(name)}: no single finding belongs to this alert. Run pgcm status, which names the findings, or see "Alerts" in docs/monitoring.md`;
+    return `${quote(name)}: no single finding belongs to this alert. Run pgcm status, which names the findings, or see "Alerts" in ${pageFile('monitoring.md')}`;
   const near = [...explanations.keys()]
     .map((kind) => ({ kind, distance: editDistance(wanted, kind) }))
     .filter(

@@ -60,6 +60,7 @@ export const healthGroup = {
         "As the primary, this standby would refuse a login that the primary has now. pgcm reports only certain refusals: it resolves no groups or host names, and does not check the primary's own file.",
       risk: 'That client or standby would be shut out after a failover.',
       cure: "Add the rule to this member's `pg_hba.conf`, and reload.",
+      see: ['operations.md#change-settings-and-rules'],
     },
     'hba-differs': {
       means: '`pg_hba.conf` differs from that of the primary.',
@@ -70,6 +71,7 @@ export const healthGroup = {
       means: 'The standby receives WAL, but does not replay it.',
       risk: 'Its readers see old data, and a promotion must first replay all of it.',
       cure: "PostgreSQL's log has the reason. If it was paused by hand, run `SELECT pg_wal_replay_resume()` there.",
+      see: ['troubleshooting.md#a-failover-might-not-work'],
     },
     'replay-blocked': {
       means: 'A query on this standby keeps it from following the primary.',
@@ -135,6 +137,7 @@ export const healthGroup = {
         'A standby has much WAL to replay. It is a problem from 16 MB and 10 s, and stops a switchover from `max-lag` and 1 s. A standby that is 1 GB behind always has a note.',
       risk: 'A promotion must first replay this WAL, while clients wait.',
       cure: "Wait. If the lag grows, check the standby's disk, its network and its long queries.",
+      see: ['troubleshooting.md#a-failover-might-not-work'],
     },
     'disk-full': {
       means:
@@ -148,6 +151,7 @@ export const healthGroup = {
         "Processes or open files near a limit of the kernel, of a cgroup or of PostgreSQL's process. It is a note from 80%, and a problem from 90%.",
       risk: 'At the limit, logins and queries fail.',
       cure: 'End what uses so many, or raise the limit as the finding says.',
+      see: ['troubleshooting.md#logins-fail'],
     },
     'go-live': {
       means:
@@ -211,11 +215,13 @@ export const healthGroup = {
       means: 'A host would reach no member of etcd without the host of the primary.',
       risk: 'It would miss a failover.',
       cure: 'Check `etcd-endpoints` on that host, and the firewalls between it and the other members of etcd.',
+      see: ['troubleshooting.md#etcd-is-down'],
     },
     'etcd-link': {
       means: 'Two members of etcd do not reach each other.',
       risk: 'etcd may not survive the loss of another host.',
       cure: 'Check the firewalls between the two hosts.',
+      see: ['troubleshooting.md#etcd-is-down'],
     },
     'etcd-member-down': {
       means: 'A voting member of etcd does not answer, has lost the others, or stores no writes.',
@@ -232,6 +238,7 @@ export const healthGroup = {
         'etcd has fewer than three voting members. It is a problem if etcd would lose its majority with the host of the primary.',
       risk: 'While one of them is down, no standby can be promoted.',
       cure: 'Add a database host or a witness. `pgcm token` prints the command.',
+      see: ['install.md#add-and-remove-hosts'],
     },
     'not-rehearsed': {
       means:
@@ -257,13 +264,14 @@ export const healthGroup = {
       means:
         'A base backup of the primary failed twice in the same way. It is a note if the member streams with its old data.',
       risk: 'The member gets no new data. The cause may be on the primary.',
-      cure: 'Read the error in the finding, and see "A base backup fails" in the manual.',
-      see: ['disks.md'],
+      cure: 'Read the error in the finding.',
+      see: ['disks.md#a-base-backup-fails'],
     },
     'outdated-report': {
       means: "A member's report in etcd contradicts its PostgreSQL.",
       risk: 'The other members rely on this report in a failover.',
       cure: 'Check that etcd accepts writes, and run `journalctl --unit pgcm-supervise` on that member.',
+      see: ['troubleshooting.md#a-daemon-is-down-or-cut-off'],
     },
     'not-checked': {
       means:

@@ -26,6 +26,7 @@ export const nodesGroup = {
         'The cluster manager does not answer on this node. In a native cluster, the node cannot read etcd.',
       risk: 'pgcm cannot tell whether a move is safe.',
       cure: 'Start or repair the cluster manager, or etcd.',
+      see: ['troubleshooting.md#a-daemon-is-down-or-cut-off'],
     },
     'not-inspected': {
       means: 'The `supervise` of this node did not deliver the data for the checks.',
@@ -36,6 +37,7 @@ export const nodesGroup = {
       means: "pgcm cannot reach `supervise` on the primary's node.",
       risk: 'The primary is not checked, and cannot be moved.',
       cure: 'Start `supervise` there, or add its API address to `failover-api-endpoints`.',
+      see: ['troubleshooting.md#a-daemon-is-down-or-cut-off'],
     },
     'other-job': {
       means: 'Another job is running.',
@@ -65,11 +67,13 @@ export const nodesGroup = {
       means: "etcd does not have the primary's address.",
       risk: 'Proxies cannot learn where the primary is.',
       cure: "`supervise` corrects this by itself. If the finding stays, its log on the primary's node says why.",
+      see: ['troubleshooting.md#a-daemon-is-down-or-cut-off'],
     },
     'wrong-route': {
       means: "The primary's address in etcd is wrong.",
       risk: 'Proxies send their clients to the wrong member.',
       cure: "`supervise` corrects this by itself. If the finding stays, its log on the primary's node says why.",
+      see: ['troubleshooting.md#a-daemon-is-down-or-cut-off'],
     },
     'no-history': {
       means: '`pgcm history` has no comparable switchover yet.',
@@ -92,6 +96,7 @@ export const nodesGroup = {
       means: 'A record in etcd is damaged.',
       risk: 'pgcm cannot check or use what it describes.',
       cure: 'The finding names the record. Check that all hosts have the same pgcm, and whether another program writes to its keys. Do not delete keys on a guess.',
+      see: ['install.md#what-stays-compatible'],
     },
     certificate: {
       means: "A certificate expires within 30 days, or a database host lacks your company's.",

@@ -25,6 +25,7 @@ export const proxiesGroup = {
         'The PgBouncer of the session or the read-only endpoint is down, or does not take its configuration.',
       risk: 'Clients of that endpoint fail on that host.',
       cure: 'Run `systemctl status pgcm-pgbouncer@session` or `pgcm-pgbouncer@read-only` there.',
+      see: ['install.md#what-a-host-runs'],
     },
     'absent-address': {
       means: 'A host lacks an address of its `--listen`.',
@@ -172,6 +173,7 @@ export const proxiesGroup = {
       means: 'The proxy could not pause its clients.',
       risk: 'They get errors if the primary moves.',
       cure: 'Run `journalctl -u pgcm-proxy` on its host.',
+      see: ['troubleshooting.md#a-switchover-has-failed'],
     },
     'leftover-request': {
       means: 'A `pgcm failover` command died, and left its request for a pause in etcd.',

@@ -20,11 +20,13 @@ export const pacemakerGroup = {
       means: 'Pacemaker is still busy with an action.',
       risk: 'A move would wait behind it.',
       cure: 'Wait. `pgcm failover` does so for up to 10 s.',
+      see: ['pacemaker.md#fix-a-problem'],
     },
     'unclean-node': {
       means: 'Pacemaker has lost a node, and has not fenced it yet.',
       risk: 'Pacemaker promotes no member meanwhile.',
       cure: 'Wait. If fencing fails, power the node off by hand. Only then confirm to Pacemaker that it is off.',
+      see: ['pacemaker.md#fix-a-problem'],
     },
     'unsupported-agent': {
       means: 'The resource agent PAF manages PostgreSQL.',
@@ -36,6 +38,7 @@ export const pacemakerGroup = {
       means: 'A location constraint that pgcm did not create binds PostgreSQL to a node.',
       risk: 'It can prevent a move, or move the primary back.',
       cure: 'Remove it if it is no longer needed. pgcm never changes such constraints.',
+      see: ['pacemaker.md#fix-a-problem'],
     },
     ban: {
       means: 'A location constraint that pgcm did not create bans PostgreSQL from a node.',

@@ -1,3 +1,4 @@
+import { getuid } from 'node:process';
 import { adopt, type AdoptedData } from '../../member/adopt.js';
 import { viewOf } from '../../member/view/topology.js';
 import { createDefaultManager } from '../../managers/registry.js';
@@ -19,12 +20,15 @@ import { memberName } from '../../daemons/supervise/this-member.js';
 import { coordinationStore, entitlementStore, postgresTls, topologyStore } from '../../daemons/parts.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { refusing } from '../recovery/commands.js';
+import { becomeOwner } from '../backup/into.js';
 import { connected } from '../connected.js';
 
 export const run: Command<'adopt'> = async ({ config, log, signal, stdout, stderr }) => {
   if (config.node === '') throw new PgcmError('usage', 'the name of the node is missing: pgcm adopt NODE');
   await requireKnownFormat(config['agent-state-dir']);
   const isNative = config['cluster-manager'] === 'native';
+  // PostgreSQL admits its own system user, but not root, who gets the advice to run this command.
+  if (isNative && getuid?.() === 0) await becomeOwner(undefined, signal);
   const timeout = config['postgres-timeout'];
   const work = async (etcd: Etcd): Promise<void> => {
     const manager = isNative

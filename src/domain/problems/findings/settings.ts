@@ -63,7 +63,7 @@ export const configuration = findings({
       v.isNative ? `${v.isResting ? `run: pgcm maintenance off ${member}. Then ` : ''}${RESTART_PENDING}`
         : `on the primary, first run: pgcm failover; to restart a standby, ${v.runsPostgres ? 'stop it with pg_ctl stop, and it is started again' : 'use the cluster manager'}`],
     'shared-buffers-reduced': (v: { isNative: boolean }) => ['shared_buffers was too large for the memory of this host, so pgcm has started PostgreSQL with less',
-      v.isNative ? RESTART_PENDING : 'add memory, or lower the value, as pgcm config tune does. Then restart this member'],
+      v.isNative ? `add memory, and ${RESTART_PENDING}. Or, to size the settings for the memory that the hosts have, run: pgcm config tune --restart` : 'add memory, or lower the value, as pgcm config tune does. Then restart this member'],
     'setting-held-for-standby': (v: { settings: Names; isNative: boolean }) => [`the configured value of ${v.settings.join(', ')} is not in effect yet: pgcm has started PostgreSQL with the value that a standby needs`,
       v.isNative ? RESTART_PENDING : 'see docs/settings.md'],
   },

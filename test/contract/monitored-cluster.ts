@@ -9,6 +9,7 @@ import { ServerProcess } from './server-process.js';
 export interface MonitoredCluster extends OperatedCluster {
   /** The PgBouncer of the application host. Its database `app` leads to the primary. */
   readonly bouncer: PgBouncerServer;
+  readonly proxy: ServerProcess;
   /** HOST:PORT of the HTTP server of each daemon. */
   readonly targets: readonly string[];
 }
@@ -50,5 +51,5 @@ export async function monitoredCluster(shape?: Shape): Promise<MonitoredCluster>
     throw new Error(`the proxy is not ready:\n${proxy.output}`, { cause });
   });
   const targets = [...cluster.members.map(({ address }) => `${address}:8632`), ofProxy];
-  return { cluster, bouncer, targets, remove };
+  return { cluster, bouncer, proxy, targets, remove };
 }

@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict';
 import { chownSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { after, before, describe, it, type TestContext } from 'node:test';
 import { statusFindings } from '../../src/checks/findings/all.js';
 import type { ServerCheckup } from '../../src/domain/checks/checkup.js';
 import { describeFinding, type Finding } from '../../src/domain/checks/finding.js';
+import { commandsIn, cures } from '../support/advice.js';
 import { eventually } from '../support/eventually.js';
+import { onServers } from './advice-sites.js';
 import { copyData, runProgram } from './postgres-data.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 import { realFacts, run } from './real-facts.js';
@@ -40,28 +42,11 @@ async function found(
   return statusFindings(facts).filter(({ kind }) => kinds.test(kind));
 }
 
-/** Does what the finding says, on the member that it names. */
-async function follow({ wayOut, subject }: Finding, servers: Servers): Promise<void> {
-  const steps = [
-    ...wayOut.matchAll(
-      /(?:on (pg0\d)|there)[\w ]*: (SELECT \w+\(.*?\)|ROLLBACK PREPARED E?'.*?'|vacuumdb --all(?: --freeze)?)/g,
-    ),
-  ];
-  assert.notEqual(steps.length, 0, wayOut);
-  for (const [, member = subject, command = ''] of steps) {
-    const server = servers[member as keyof Servers] ?? assert.fail(member);
-    if (command.startsWith('vacuumdb'))
-      runProgram('vacuumdb', [
-        ...command.split(' ').slice(1),
-        '-h',
-        server.folder,
-        '-p',
-        String(server.port),
-        '-U',
-        'postgres',
-      ]);
-    else await run(server, command);
-  }
+/** Does what the finding says, on the members that it names. */
+async function follow(finding: Finding, servers: Servers): Promise<void> {
+  const commands = commandsIn(finding.wayOut);
+  assert.notEqual(commands.length, 0, finding.wayOut);
+  for (const command of commands) await onServers(servers).run(command, { ...finding, isProblem: true });
 }
 
 /** A copy of a stopped server. pg_resetwal stands in for the billions of IDs, whose files must then exist. */
@@ -83,7 +68,8 @@ function aged(
 const segment = (number: number): string => Math.floor(number).toString(16).toUpperCase().padStart(4, '0');
 
 describe('the end of the IDs', () => {
-  it('is announced, names the slot, and the advice lets PostgreSQL write again', async (t) => {
+  /** @returns a primary whose forgotten slot has left it 2,000 IDs */
+  async function nearEnd(t: TestContext): Promise<PostgresServer> {
     const first = await startPostgres({ settings });
     t.after(() => first.stop());
     const [row] = await run(
@@ -104,21 +90,33 @@ describe('the end of the IDs', () => {
       async () =>
         (await run(pg01, 'SELECT FROM pg_stat_replication WHERE replay_lsn IS NOT NULL')).length > 0,
     );
+    return pg01;
+  }
 
-    const [warning] = await found(/^wraparound$/, { pg01 });
-    assert.equal(warning?.weight, 'forbids');
-    assert.match(
-      warning.text,
-      /^only [\d,]+ transaction IDs are left.* held back by the unused replication slot forgotten on pg01/,
-    );
+  it(
+    'is announced, names the slot, and the advice averts it',
+    cures('ids-run-out', async (t: TestContext) => {
+      const pg01 = await nearEnd(t);
+      const [warning] = await found(/^wraparound$/, { pg01 });
+      assert.equal(warning?.weight, 'forbids');
+      assert.match(
+        warning.text,
+        /^only [\d,]+ transaction IDs are left.* held back by the unused replication slot forgotten on pg01/,
+      );
+      return { site: onServers({ pg01 }), check: () => useIds(pg01, 3_000) };
+    }),
+  );
 
-    await assert.rejects(useIds(pg01, 100_000), { code: '54000' });
-    const [stop] = await found(/^wraparound-stop$/, { pg01 });
-    assert.match(stop?.text ?? '', /refuses all writes.* slot forgotten/);
-    await follow(stop ?? assert.fail(), { pg01 });
-    await eventually(async () => (await found(/^wraparound/, { pg01 })).length === 0, { limit: 60_000 });
-    await run(pg01, 'INSERT INTO t VALUES (1)');
-  });
+  it(
+    'stops all writes, and the advice lets PostgreSQL write again',
+    cures('transaction-ids-used-up', async (t: TestContext) => {
+      const pg01 = await nearEnd(t);
+      await assert.rejects(useIds(pg01, 100_000), { code: '54000' });
+      const [stop] = await found(/^wraparound-stop$/, { pg01 });
+      assert.match(stop?.text ?? '', /refuses all writes.* slot forgotten/);
+      return { site: onServers({ pg01 }), check: () => run(pg01, 'INSERT INTO t VALUES (1)') };
+    }),
+  );
 
   it('is also announced for multixacts', async (t) => {
     const first = await startPostgres({ settings });
@@ -137,33 +135,34 @@ describe('the end of the IDs', () => {
     await eventually(async () => (await found(/^wraparound/, { pg01 })).length === 0, { limit: 60_000 });
   });
 
-  it('is also announced for the members of multixacts, which run out first', async (t) => {
-    const first = await startPostgres({ settings });
-    t.after(() => first.stop());
-    // The prepared transaction also keeps autovacuum from ending the fault before the test has seen it.
-    const lock = 'BEGIN; SELECT FROM t FOR SHARE';
-    await run(
-      first,
-      'CREATE TABLE t AS SELECT 1 AS id',
-      `${lock}; PREPARE TRANSACTION 'a'`,
-      `${lock}; COMMIT`,
-      'CHECKPOINT',
-    );
-    assert.deepEqual(await found(/^wraparound/, { pg01: first }), []);
-    await first.end('SIGINT');
-    const next = 3_500_000_000;
-    const pg01 = await aged(
-      first,
-      ['-O', String(next)],
-      `pg_multixact/members/${segment(next / 1_636 / 32)}`,
-    );
-    t.after(() => pg01.stop());
-    const [warning] = await found(/^wraparound$/, { pg01 });
-    assert.deepEqual([warning?.code, warning?.weight], ['multixact-members-run-out', 'forbids']);
-    await run(pg01, `COMMIT PREPARED 'a'`);
-    await follow(warning ?? assert.fail(), { pg01 });
-    await eventually(async () => (await found(/^wraparound/, { pg01 })).length === 0, { limit: 60_000 });
-  });
+  it(
+    'is also announced for the members of multixacts, which run out first',
+    cures('multixact-members-run-out', async (t: TestContext) => {
+      const first = await startPostgres({ settings });
+      t.after(() => first.stop());
+      // The prepared transaction also keeps autovacuum from ending the fault before the test has seen it.
+      const lock = 'BEGIN; SELECT FROM t FOR SHARE';
+      await run(
+        first,
+        'CREATE TABLE t AS SELECT 1 AS id',
+        `${lock}; PREPARE TRANSACTION 'a'`,
+        `${lock}; COMMIT`,
+        'CHECKPOINT',
+      );
+      assert.deepEqual(await found(/^wraparound/, { pg01: first }), []);
+      await first.end('SIGINT');
+      const next = 3_500_000_000;
+      const pg01 = await aged(
+        first,
+        ['-O', String(next)],
+        `pg_multixact/members/${segment(next / 1_636 / 32)}`,
+      );
+      t.after(() => pg01.stop());
+      const [warning] = await found(/^wraparound$/, { pg01 });
+      assert.deepEqual([warning?.code, warning?.weight], ['multixact-members-run-out', 'forbids']);
+      return { site: onServers({ pg01 }), byHand: () => run(pg01, `COMMIT PREPARED 'a'`) };
+    }),
+  );
 });
 
 describe('what holds back VACUUM', () => {

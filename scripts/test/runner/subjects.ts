@@ -189,7 +189,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'status',
     [
-      'status|native-cures|journey-runbooks|native-(status|observe)|(native-)?notify|mistakes(-routine)?|many-databases|http|(monitoring|web)-.*',
+      'status|native-cures|cures-.*|journey-runbooks|native-(status|observe)|(native-)?notify|mistakes(-routine)?|many-databases|http|(monitoring|web)-.*',
     ],
     src(
       'checks/ domain/checks/ cli/status/ cli/inspect/ cli/report/ notify/ web/ daemons/http adapters/telemetry/ member/metrics/ proxy/metrics',

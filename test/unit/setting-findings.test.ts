@@ -8,7 +8,7 @@ import { assertFound } from '../support/found.js';
 const [ALTERED, OWN] = ['/data/postgresql.auto.conf', '/data/postgresql.conf'];
 
 const line = (name: string, value: string, file: string, more = {}): ConfiguredSetting => ({
-  ...{ name, value, file, isHidden: false, needsRestart: false, isUnloaded: false },
+  ...{ name, value, file, isChecksum: false, needsRestart: false, isUnloaded: false },
   ...more,
 });
 
@@ -64,7 +64,7 @@ describe('the advice for a setting that differs', () => {
   });
 
   it('names the file of a hidden value, and never sets its checksum', async () => {
-    const hidden = line('restore_command', '(hidden)', OWN, { isHidden: true });
+    const hidden = line('restore_command', '(hidden)', OWN, { isChecksum: true });
     assertFound(await found(native, has('pg02', [hidden])), [
       'setting-differs-outside-spec',
       [],

@@ -50,7 +50,14 @@ const server = object({
   pending_restart: many(object({ name: text, overridden: flag })),
   settings: many(setting),
   configured: many(
-    object({ name: text, value: text, is_hidden: flag, file: text, needs_restart: flag, is_unloaded: flag }),
+    object({
+      name: text,
+      value: text,
+      is_checksum: flag,
+      file: text,
+      needs_restart: flag,
+      is_unloaded: flag,
+    }),
   ),
   uncompared: many(text),
   read_only: flag,

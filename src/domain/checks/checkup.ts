@@ -186,7 +186,7 @@ export interface Setting {
 /** The line that decides a setting. `value` is spelled as in the file. */
 export interface ConfiguredSetting extends Setting {
   /** Whether `value` is a checksum. */
-  readonly isHidden: boolean;
+  readonly isChecksum: boolean;
   readonly file: string;
   /** Whether any new value needs a restart. */
   readonly needsRestart: boolean;

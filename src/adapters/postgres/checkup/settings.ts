@@ -68,8 +68,15 @@ export async function comparableSettings(
   const configured = [...(inFiles ?? [])].flatMap(
     ([name, { value, type, file, needsRestart, isUnloaded }]) => {
       if (!isComparable(name) || name.startsWith('pgcm.')) return [];
-      const isHidden = !isShown(name, type) || value.length > LONGEST;
-      return { name, value: isHidden ? checksumOf(value) : value, isHidden, file, needsRestart, isUnloaded };
+      const isChecksum = !isShown(name, type) || value.length > LONGEST;
+      return {
+        name,
+        value: isChecksum ? checksumOf(value) : value,
+        isChecksum,
+        file,
+        needsRestart,
+        isUnloaded,
+      };
     },
   );
   return { settings, configured, uncompared };

@@ -131,8 +131,8 @@ function ofUnmanaged(difference: Difference, facts: Facts): Finding {
   return configuration('setting-differs-outside-spec', [], {
     ...difference,
     source: wanted.member,
-    file: wanted.isHidden ? wanted.file : undefined,
-    assignment: shellWord(`${name}=${wanted.isHidden ? 'VALUE' : wanted.value}`),
+    file: wanted.isChecksum ? wanted.file : undefined,
+    assignment: shellWord(`${name}=${wanted.isChecksum ? 'VALUE' : wanted.value}`),
     needsRestart: wanted.needsRestart,
     resets: lines.flatMap((line) => (isAltered(line) && line.value !== wanted.value ? line.member : [])),
   });

@@ -6,6 +6,7 @@ import {
 } from '../../src/adapters/etcd/stores/operations/backup-records.js';
 import { z } from 'zod';
 import { clusterList } from '../../src/cli/status/clusters.js';
+import { databaseChange, databaseList } from '../../src/cli/database/results.js';
 import { setupResult, tokenResult } from '../../src/cli/setup/results.js';
 import { clusterStatus, history, switchoverPlan } from '../../src/cli/text/json.js';
 import { FORMAT } from '../../src/domain/formats.js';
@@ -397,6 +398,14 @@ export const allRecords: readonly RecordEntry[] = [
       '`pgcm join --json` prints the same. Progress and warnings go to stderr. After an error, stdout is empty.',
     record: setupResult,
   },
+  {
+    title: 'The change of a database',
+    where: 'pgcm database add --json',
+    about:
+      '`rotate` and `retire` print the same. It is printed before the passwords are set, so check the exit status too.',
+    record: databaseChange,
+  },
+  { title: 'The list of databases', where: 'pgcm database list --json', about: 'Sizes, roles and pools.', record: databaseList },
 ];
 
 const INTRODUCTION = `# Records

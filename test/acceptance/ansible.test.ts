@@ -138,6 +138,19 @@ describe('a cluster from the playbook and the apt repository', () => {
     await hosts.check('admin', 'rm -r group_vars');
   });
 
+  it('gets the databases of its variables, whose rules outlast pgcm_hba', async () => {
+    const [databases = ''] = blocksIn(sectionOf('docs/ansible.md', 'Databases'));
+    const input = `${databases}\npgcm_hba: []\n`;
+    await hosts.check('admin', 'mkdir -p group_vars && cat >group_vars/all.yml', { input });
+    const output = await play();
+    const passwords = (await hosts.check('pg01', 'cut -d: -f2 /root/pgcm-passwords')).trim().split('\n');
+    assert.equal(passwords.length, 6);
+    assert.ok(passwords.every((password) => !output.includes(password)));
+    assert.match(await hosts.check('pg02', 'pgcm database list'), /^billing .* 40 +10\.0\.0\.0\/24 /m);
+    assert.deepEqual(unchangedIn(await play()), names.toSorted());
+    await hosts.check('admin', 'rm -r group_vars');
+  });
+
   it('gets a newer pgcm and PgBouncer from apt upgrade on all hosts at once, and no client sees an error', async () => {
     const writers = await Writers.start(hosts, names);
     const earlier = [await servers(), await primaryOf(hosts)];

@@ -69,7 +69,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'clients',
     [
-      'containers|drivers|hold|hold-timeout|outputs|app-namespace|native-readers|haproxy|reuseport|read-only(-endpoint)?',
+      'containers|drivers|hold|hold-timeout|outputs|app-namespace|native-(databases|readers)|haproxy|reuseport|read-only(-endpoint)?',
       'pgbouncer-(?!backport).*|client-rules|console-users|password-change|pool-(limit|settings)|route-probe|session-.*|template-defaults',
     ],
     src(
@@ -84,6 +84,8 @@ export const subjects: readonly Subject[] = [
       'systemd/pgbouncer',
       'systemd/pgcm-pgbouncer',
       'test/drivers/',
+      'src/cli/database/',
+      'src/adapters/postgres/databases/',
     ],
   ),
   subject('vip', ['vip'], src('setup/vip/ setup/programs/virtual-address cli/setup/vip'), 'systemd/pgcm-vip'),

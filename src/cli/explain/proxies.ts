@@ -53,7 +53,7 @@ export const proxiesGroup = {
       means: 'The session endpoint has reached its limit.',
       risk: 'It refuses further clients, such as migrations and job queues.',
       cure: 'Close sessions that nobody needs, or raise `host-sessions`.',
-      see: ['connect.md#choose-an-endpoint'],
+      see: ['troubleshooting.md#the-session-endpoint-is-full'],
     },
     'pool-full': {
       means: 'Clients keep waiting for a pool, although PostgreSQL has free connections.',

@@ -130,7 +130,8 @@ export class SessionEndpoint implements Service {
       throw error;
     }
     if (this.#told !== 'open') await this.#resume(signal);
-    if (monotonic() < this.#countAt) return;
+    // Only an endpoint without sessions can do with the slow round.
+    if (this.sessions.value.length === 0 && monotonic() < this.#countAt) return;
     this.#countAt = nextBeat(proxyRounds.sessions);
     applier.reportFull(await this.#options.control.fullAt(signal));
   }

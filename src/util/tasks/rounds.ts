@@ -98,7 +98,7 @@ export const proxyRounds = {
   outputs: 3_000,
   /** Copies roles and rules from the primary. A new role may have to wait this long before it can log in. */
   roles: 5_000,
-  /** Checks whether the session endpoint is full. */
+  /** Checks whether a session endpoint without sessions is full. One with sessions is checked in each round of the endpoints. */
   sessions: 5_000,
   /** Reads NAME.local.ini of each endpoint. */
   localSettings: 5_000,

@@ -405,7 +405,12 @@ export const allRecords: readonly RecordEntry[] = [
       '`rotate` and `retire` print the same. It is printed before the passwords are set, so check the exit status too.',
     record: databaseChange,
   },
-  { title: 'The list of databases', where: 'pgcm database list --json', about: 'Sizes, roles and pools.', record: databaseList },
+  {
+    title: 'The list of databases',
+    where: 'pgcm database list --json',
+    about: 'Sizes, roles and pools.',
+    record: databaseList,
+  },
 ];
 
 const INTRODUCTION = `# Records

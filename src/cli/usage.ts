@@ -12,12 +12,9 @@ export interface CommandGroup {
 /** The commands of `pgcm --help`. */
 export const dailyGroups: readonly CommandGroup[] = [
   { task: 'Create a cluster, and add hosts', topics: ['init', 'token', 'join'] },
-  {
-    task: 'Look at the cluster',
-    topics: ['status', 'explain', 'clients', 'logs', 'history', 'operations', 'show-uri'],
-  },
-  { task: 'Operate it', topics: ['database', 'psql', 'failover', 'config', 'restart', 'maintenance'] },
-  { task: 'Back it up and repair it', topics: ['backup', 'restore', 'rebuild', 'recover'] },
+  { task: 'Look at the cluster', topics: ['status', 'explain', 'clients', 'logs', 'history'] },
+  { task: 'Operate it', topics: ['failover', 'database', 'psql', 'config', 'restart', 'maintenance'] },
+  { task: 'Back it up', topics: ['backup', 'restore'] },
 ];
 
 /** All commands by task, in the order of `pgcm help --all`. */
@@ -43,9 +40,9 @@ export const commandGroups: readonly CommandGroup[] = [
   {
     task: 'Operate it',
     topics: [
+      'failover',
       'database',
       'psql',
-      'failover',
       'config',
       'restart',
       'upgrade',

@@ -141,7 +141,7 @@ export class OperationRunner implements Service {
       const told = withSteps(operation, lines, true);
       const marked = isDeepStrictEqual(stuck, told.stuck) ? told : { ...told, stuck };
       const after = await this.#carryOut(marked, next, signal);
-      const spec = 'spec' in next ? next.spec && keepingPools(next.spec, known.spec) : undefined;
+      const spec = 'spec' in next ? keepingPools(next.spec, known.spec) : undefined;
       if (after !== operation) {
         await this.#record(after, spec?.revision === (known.spec?.revision ?? 0) ? undefined : spec, signal);
         const record = next.record && { next: next.record, expected };

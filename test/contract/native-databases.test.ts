@@ -33,7 +33,8 @@ describe('pgcm database on a standby', () => {
 
   const change = async (...args: readonly string[]) =>
     databaseChange.parse(Buffer.from(await output('database', ...args, '--json')), 'stdout');
-  const statusOf = async (...args: readonly string[]): Promise<number> => (await pg02.pgcm('database', ...args)).status;
+  const statusOf = async (...args: readonly string[]): Promise<number> =>
+    (await pg02.pgcm('database', ...args)).status;
   const clientAs = (user: string, password: string | undefined, database = 'shop') =>
     clientOf({ host: pg01.address, port: 5432, user, password: password ?? assert.fail(), database });
   const rulesOf = ({ data }: NativeMember): string => readFileSync(join(data, 'pg_hba.conf'), 'utf8');
@@ -63,7 +64,9 @@ describe('pgcm database on a standby', () => {
     await output('config', 'set', 'role.shop_app.pool-size=5');
     const [second] = (await change('rotate', 'shop_app')).connections;
     assert.equal(await askOnce(clientAs('shop_app_2', second?.password), 'SELECT current_user'), 'shop_app');
-    await assert.rejects(askOnce(clientAs('shop_app_2', second?.password, 'postgres'), 'SELECT'), { code: '28000' });
+    await assert.rejects(askOnce(clientAs('shop_app_2', second?.password, 'postgres'), 'SELECT'), {
+      code: '28000',
+    });
     assert.match(await output('config', 'list'), /role\.shop_app_2\.pool-size/);
     assert.equal(await statusOf('rotate', 'shop_app'), 3);
 
@@ -80,7 +83,10 @@ describe('pgcm database on a standby', () => {
     [pg01, pg02] = [pg02, pg01];
     const [first] = (await change('rotate', 'shop_app')).connections;
     assert.equal(await askOnce(clientAs('shop_app', first?.password), 'SELECT 1'), 1);
-    const { secondLogins } = databaseList.parse(Buffer.from(await output('database', 'list', '--json')), 'stdout');
+    const { secondLogins } = databaseList.parse(
+      Buffer.from(await output('database', 'list', '--json')),
+      'stdout',
+    );
     assert.deepEqual(secondLogins[0]?.withPassword, ['shop_app', 'shop_app_2']);
     assert.match(await output('history'), /database retire shop_app\n.*@/);
   });
@@ -94,8 +100,15 @@ describe('pgcm database on a standby', () => {
     try {
       const { config } = await loadFile(pg01.configFile, 'supervise', forever);
       const options = serverOptions(config);
-      const keep = serviceHostKeeper({ etcd: connect(operated.cluster.etcd), config, options, log: new FakeLog() });
-      await withConnection(options.local, 30_000, forever, (session) => keep(session, { hosts: [], isSharedClosed: false }, forever));
+      const keep = serviceHostKeeper({
+        etcd: connect(operated.cluster.etcd),
+        config,
+        options,
+        log: new FakeLog(),
+      });
+      await withConnection(options.local, 30_000, forever, (session) =>
+        keep(session, { hosts: [], isSharedClosed: false }, forever),
+      );
       const rule = /^hostssl late \S+ 127\S+ 255\.255\.255\.255 scram-sha-256\nhost all late_owner/m;
       await eventually(() => [pg01, pg02].every((one) => rule.test(rulesOf(one))), { limit: 60_000 });
     } finally {

@@ -37,9 +37,14 @@ it('a restore keeps the transactions that were prepared before, during and after
   const ask = async (text: string): Promise<string> => {
     const client = await source.connect();
     const { rows } = await client.query<unknown[]>({ text, rowMode: 'array' }).finally(() => client.end());
-    return String(rows?.[0]?.[0]);
+    return String(rows[0]?.[0]);
   };
-  const prepare = (name: string) => ask(`BEGIN; INSERT INTO t VALUES (0); PREPARE TRANSACTION '${name}'`);
+  const prepare = async (name: string): Promise<void> => {
+    const client = await source.connect();
+    await client
+      .query(`BEGIN; INSERT INTO t VALUES (0); PREPARE TRANSACTION '${name}'`)
+      .finally(() => client.end());
+  };
   const options = optionsOf(source, folder.path);
   const record = { timeline: 1, system: await ask('SELECT system_identifier FROM pg_control_system()') };
   const read = () => Promise.resolve({ kind: 'record', record });

@@ -22,7 +22,9 @@ async function change(hosts: Hosts, host: string, words: string) {
 
 /** The journal has each command line of a test, so the password goes through stdin. */
 const psql = (hosts: Hosts, host: string, uri: string | undefined, statements: string) =>
-  hosts.run(host, 'read -r uri && psql -XAtqw -v ON_ERROR_STOP=1 "$uri"', { input: `${uri ?? assert.fail()}\n${statements}` });
+  hosts.run(host, 'read -r uri && psql -XAtqw -v ON_ERROR_STOP=1 "$uri"', {
+    input: `${uri ?? assert.fail()}\n${statements}`,
+  });
 
 async function answer(hosts: Hosts, host: string, uri: string | undefined, input: string): Promise<string> {
   const { status, stdout, stderr } = await psql(hosts, host, uri, input);

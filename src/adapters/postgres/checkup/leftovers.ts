@@ -39,7 +39,10 @@ const HALF_DROPPED = `
 
 const MOST = 10;
 const LOGIN_LIMIT: Milliseconds = 2_000;
-const SEARCH_LIMIT: Milliseconds = 60_000;
+const SEARCH_LIMIT: Milliseconds = 600_000;
+
+/** A search begins while a switchover still works. So it rests between two databases, for this multiple of the time that one took. */
+const REST = 19;
 
 /** The sessions that a promotion has ended may still clean up, and their locks take a moment to go. */
 const AFTER_PROMOTION = { span: 60_000, every: 5_000 } satisfies Record<string, Milliseconds>;
@@ -97,11 +100,15 @@ export async function findLeftovers(
     async (session) => [await listDatabases(session), await session.query(HALF_DROPPED)] as const,
   );
   const found = dropped.map((row) => leftoverOf(row, login.database));
+  let took: Milliseconds = 0;
   for (const { name: database, isLocked } of listed) {
     if (isLocked || !isWanted(database) || signal.aborted || found.length >= MOST) continue;
+    await sleep(REST * took, signal);
+    const began = monotonic();
     const rows = await withConnection({ ...login, database }, LOGIN_LIMIT, signal, (session) =>
       session.query(IN_DATABASE),
     ).catch(() => []);
+    took = Math.min(monotonic() - began, 100);
     found.push(...rows.map((row) => leftoverOf(row, database)));
   }
   return found.slice(0, MOST);

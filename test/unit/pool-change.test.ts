@@ -4,7 +4,12 @@ import { fullEndpointFindings } from '../../src/checks/findings/endpoints.js';
 import { poolFindings } from '../../src/checks/findings/pools.js';
 import { valueOf, type Facts } from '../../src/checks/observe.js';
 import { poolWaitFindings } from '../../src/checks/pool-waits.js';
-import { untilPoolsApplied, whyNotPools, type PoolSources } from '../../src/cli/operations/pool-change.js';
+import {
+  unknownPools,
+  untilPoolsApplied,
+  whyNotPools,
+  type PoolSources,
+} from '../../src/cli/operations/pool-change.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import type { ProxyState } from '../../src/domain/cluster/switchover.js';
 import { poolsMark } from '../../src/domain/operations/spec-pools.js';
@@ -50,6 +55,7 @@ const sourcesOf = (
   more: Partial<PoolSources> = {},
   down: readonly string[] = [],
 ): PoolSources => ({
+  names: () => Promise.resolve({ database: ['shop'], role: ['shop_app'] }),
   proxies: {
     list: () => Promise.resolve(valueOf(facts.proxies) ?? assert.fail()),
     seen: () => Promise.resolve(down.map((id) => ({ id, host: id, since: '' }))),
@@ -206,4 +212,16 @@ describe('the findings about full pools and templates', () => {
     );
     assertFound(poolFindings(await cluster({ pools: { lacks: [], template: other } })));
   });
+});
+
+it('a new pool for a database or a role that does not exist is named', async () => {
+  const names = () => Promise.resolve({ database: ['shop'], role: ['shop_app'] });
+  const before = specOf({ 'database.old.pool-size': '5' });
+  const added = {
+    'database.shop.pool-size': '5',
+    'database.shpo.pool-size': '5',
+    'role.shop.pool-size': '5',
+  };
+  const after = specOf({ ...before.pools, ...added });
+  assert.deepEqual(await unknownPools({ before, after }, { names }, never), ['database shpo', 'role shop']);
 });

@@ -2,8 +2,8 @@ import { isSecondLogin, liveLogins } from '../../adapters/postgres/databases/pla
 import { networksOfService } from '../../adapters/postgres/databases/rules.js';
 import { secondLoginOf } from '../../domain/cluster/services.js';
 import { poolSizeOf } from '../../domain/operations/spec-pools.js';
+import { roundedSize } from '../../domain/sizes.js';
 import { shellWord } from '../../util/text/shell-word.js';
-import { formatSize } from '../../util/text/sizes.js';
 import { columns, plain } from '../text/format.js';
 import { specOf, surveyPrimary, type DatabaseRun } from './cluster.js';
 import { databaseList } from './results.js';
@@ -45,7 +45,7 @@ export async function list(run: DatabaseRun): Promise<number> {
   const rows = databases.map(({ name, size, poolSize, networks, logins, isOpen }) =>
     [
       name,
-      formatSize(size),
+      roundedSize(size),
       String(poolSize),
       networks.join(', ') || '-',
       [...logins.map(withPool), ...(isOpen ? ['PUBLIC'] : [])].join(', ') || '-',

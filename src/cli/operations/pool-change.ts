@@ -18,6 +18,8 @@ import { sleep } from '../../util/time/deadline.js';
 
 export interface PoolSources {
   readonly proxies: Pick<ProxyRegistry, 'list' | 'seen'>;
+  /** Those that exist on the primary. */
+  readonly names: (signal: AbortSignal) => Promise<Readonly<Record<'database' | 'role', readonly string[]>>>;
   /** Those of the primary. */
   readonly slots: (signal: AbortSignal) => Promise<ConnectionSlots>;
   /** One description for each client that is connected over TCP without TLS. Throws if a running host does not answer. */
@@ -33,6 +35,22 @@ export interface PoolChange {
 
 export const changesPools = ({ before, after }: PoolChange): boolean =>
   poolsMark(before.pools) !== poolsMark(after.pools);
+
+/** The databases and roles that get their first setting, but do not exist. None if the primary does not say. */
+export async function unknownPools(
+  { before, after }: Pick<PoolChange, 'before' | 'after'>,
+  { names }: Pick<PoolSources, 'names'>,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
+  const [old, rules] = [poolRulesOf(before.pools), poolRulesOf(after.pools)];
+  const added = (['database', 'role'] as const).flatMap((kind) =>
+    [...rules[kind].keys()].flatMap((name) => (old[kind].has(name) ? [] : { kind, name })),
+  );
+  const existing = added.length === 0 ? undefined : await names(signal).catch(() => undefined);
+  return added.flatMap(({ kind, name }) =>
+    existing?.[kind].includes(name) === false ? `${kind} ${name}` : [],
+  );
+}
 
 /** Why the change must not be stored. A change that makes nothing worse always passes. */
 export async function whyNotPools(

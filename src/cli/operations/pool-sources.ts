@@ -1,5 +1,7 @@
 import { nodeApi } from '../../adapters/grpc/client.js';
+import type { DatabaseOrder } from '../../adapters/postgres/databases/orders.js';
 import { apiIdentity, proxyRegistry } from '../../daemons/parts.js';
+import type { NodeApi } from '../../domain/cluster/node-api.js';
 import { PgcmError } from '../../domain/errors.js';
 import { silentLog } from '../../domain/log.js';
 import { oneLine } from '../../domain/one-line.js';
@@ -13,13 +15,24 @@ const ANSWER_LIMIT: Milliseconds = 10_000;
 
 export function poolSources(config: ObserverConfig, { etcd, known }: Opened): PoolSources {
   const proxies = proxyRegistry(etcd, config, silentLog);
+  const primary = known.reports.find(({ primaryOf }) => primaryOf > 0)?.name;
+  const primaryApi = async (): Promise<NodeApi> => {
+    const endpoint = known.members.find(({ name }) => name === primary)?.api;
+    if (endpoint === undefined) throw new PgcmError('unavailable', 'the cluster has no primary');
+    return nodeApi(endpoint, await apiIdentity(config, silentLog));
+  };
   return {
     proxies,
+    async names(signal) {
+      const api = await primaryApi();
+      const order = JSON.stringify({ kind: 'survey', withSizes: false } satisfies DatabaseOrder);
+      const answer = await api.databases?.(order, ANSWER_LIMIT, signal).finally(() => api.close());
+      const { databaseSurvey } = await import('../../adapters/postgres/databases/survey.js');
+      const { databases, roles } = databaseSurvey.parse(JSON.parse(answer ?? 'null'));
+      return { database: databases.map(({ name }) => name), role: roles.map(({ name }) => name) };
+    },
     async slots(signal) {
-      const primary = known.reports.find(({ primaryOf }) => primaryOf > 0)?.name;
-      const endpoint = known.members.find(({ name }) => name === primary)?.api;
-      if (endpoint === undefined) throw new PgcmError('unavailable', 'the cluster has no primary');
-      const api = nodeApi(endpoint, await apiIdentity(config, silentLog));
+      const api = await primaryApi();
       const { checkup } = await api.inspect(ANSWER_LIMIT, signal).finally(() => api.close());
       if (checkup?.server?.connections !== undefined) return checkup.server.connections;
       throw new PgcmError('unavailable', `${primary} does not report its max_connections`);

@@ -18,8 +18,8 @@ export function firstNames(all: readonly string[]): string {
 }
 
 const seeLog = (host: string): string => `see the log of pgcm proxy on ${host}`;
-const startPrimary = (host: string): string =>
-  `start a primary; if there is one already, the log of pgcm proxy on ${host} shows why the proxy does not reach it`;
+const awaitPrimary = (host: string): string =>
+  `promote no member by hand: a failover may be under way. If pgcm status shows a working primary, the log of pgcm proxy on ${host} shows why the proxy does not reach it`;
 const vanished = ({ host, since }: Seen): string =>
   `this proxy on ${host || 'an unknown host'} is not registered now; it last registered at ${since || 'an unknown time'}`;
 const longestPause = ({ expiry }: Expiry): string =>
@@ -38,8 +38,8 @@ export const proxyFinding = findings({
     'proxy-route-outdated': (route: Record<'host' | 'address' | 'revision' | 'published' | 'publishedRevision', string>) => [`this proxy sends clients to ${route.address} (revision ${route.revision}), but the published primary is ${route.published} (revision ${route.publishedRevision})`, seeLog(route.host)],
   },
   'clients-held': {
-    'proxy-holds-clients': ({ host, error }: Failed) => [`the clients of this proxy wait, because the proxy finds no primary: ${error.text}`, startPrimary(host)],
-    'proxy-hold-over': ({ host, error }: Failed) => [`the clients of this proxy get errors, because the proxy has found no primary for longer than hold-timeout: ${error.text}`, startPrimary(host)],
+    'proxy-holds-clients': ({ host, error }: Failed) => [`the clients of this proxy wait, because the proxy finds no primary: ${error.text}`, awaitPrimary(host)],
+    'proxy-hold-over': ({ host, error }: Failed) => [`the clients of this proxy get errors, because the proxy has found no primary for longer than hold-timeout: ${error.text}`, awaitPrimary(host)],
   },
   'bouncer-silent': { 'bouncer-console-silent': ({ name, error }: { name: string; error: ForeignText }) => [`PgBouncer ${name}: ${error.text}`, 'start this PgBouncer'] },
   'pause-failed': { 'proxy-pause-failed': ({ host, error }: Failed) => [`this proxy could not pause its clients: ${error.text}`, seeLog(host)] },

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { CREATE_CLIENTS_FUNCTION } from '../../src/adapters/postgres/client/clients.js';
 import { withConnection } from '../../src/adapters/postgres/client/connection.js';
 import { databaseChange, databaseList } from '../../src/cli/database/results.js';
 import { loadFile } from '../../src/config/load.js';
@@ -49,6 +50,8 @@ describe('pgcm database on a standby', () => {
     };
     operated = await operatedCluster('', ofMember, { members: 2 });
     [pg01, pg02] = [operated.cluster.member('pg01'), operated.cluster.member('pg02')];
+    await pg01.ask('CREATE SCHEMA IF NOT EXISTS pgcm');
+    await pg01.ask(CREATE_CLIENTS_FUNCTION);
   });
   after(() => Promise.all([operated.remove(), certificates.remove()]));
 

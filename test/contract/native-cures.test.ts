@@ -201,16 +201,18 @@ describe('ordinary faults, and the commands that status gives for them', () => {
   });
 
   it('an index that a switchover has interrupted is named on the new primary', async () => {
-    const [primary, standby] = await roles();
-    await primary.ask('CREATE TABLE orders (id int)');
-    const holder = primary.client();
-    await holder.on('error', () => undefined).connect();
-    await holder.query('BEGIN; INSERT INTO orders VALUES (1)');
-    const building = assert.rejects(primary.ask('CREATE INDEX CONCURRENTLY ON orders (id)'));
+    const [primary, ...standbys] = await roles();
+    // Unlike pgcm failover, a bare request does not make its target promotable.
+    const record = await cluster.record();
+    const standby = standbys.find(({ name }) => record?.entitled.has(name)) ?? assert.fail();
+    await primary.ask('CREATE TABLE orders AS SELECT 1 AS id');
+    // A build that waits for another session could finish when the move has terminated that one.
+    await primary.ask(`CREATE FUNCTION slow(int) RETURNS int IMMUTABLE LANGUAGE plpgsql
+      AS $$ BEGIN PERFORM pg_catalog.pg_sleep(600); RETURN $1; END $$`);
+    const building = assert.rejects(primary.ask('CREATE INDEX CONCURRENTLY ON orders (slow(id))'));
     await eventually(async () => (await primary.ask('SELECT bool_and(indisvalid) FROM pg_index')) === false);
     await cluster.move(standby);
     await building;
-    await holder.end();
     const { way_out: next } = await shown('work-left-behind');
     await standby.ask(next.split(`on ${standby.name}: `)[1] ?? assert.fail(next));
     await gone('work-left-behind');

@@ -49,7 +49,9 @@ function filesOfNode(prefix) {
 function copy(prefix, copied, target, architecture) {
   for (const folder of ['bin', 'lib']) mkdirSync(join(target, folder), { recursive: true });
   for (const file of copied) copyFileSync(join(prefix, file), join(target, file));
-  run(architectures[architecture].strip, ['--strip-unneeded', ...copied.map((file) => join(target, file))]);
+  const { strip } = architectures[architecture];
+  // The program for another architecture is rarely installed. Without it, the package is only larger.
+  if (isInstalled(strip)) run(strip, ['--strip-unneeded', ...copied.map((file) => join(target, file))]);
   return condaParts(prefix, copied);
 }
 

@@ -24,6 +24,7 @@ export class Archive {
     }
     this.folder = folder;
     this.release = release;
+    this.architecture = architecture;
     for (const name of ['lists/partial', 'archives/partial', 'empty']) {
       mkdirSync(join(folder, name), { recursive: true });
     }

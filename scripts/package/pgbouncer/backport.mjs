@@ -8,7 +8,7 @@ import { Problem } from '../../lib/problem.mjs';
 import { ownArchitecture } from '../architectures.mjs';
 import { run } from '../run.mjs';
 import { Archive } from './archive.mjs';
-import { buildPackages, compile, librariesOf, unpackTools } from './compile.mjs';
+import { compile, librariesOf, libraryPackages, toolPackages, unpackTools } from './compile.mjs';
 
 /** @type {import('./provide.mjs').Variant} */
 export const backport = {
@@ -29,14 +29,15 @@ const program = 'usr/sbin/pgbouncer';
 
 /** @returns a folder with the files pgbouncer.deb, new and old */
 function build(debian13, version, ownVersion, work) {
-  const debian12 = new Archive(join(work, 'bookworm'), 'bookworm', ownArchitecture);
-  debian12.update(['deb']);
+  const { architecture } = debian13;
+  const debian12 = openDebian12(work, architecture);
+  const builder = architecture === ownArchitecture ? debian12 : openDebian12(work, ownArchitecture);
   debian13.update(['deb', 'deb-src']);
-  const tools = unpackTools(
-    debian12.downloadWithDependencies(buildPackages),
-    join(work, 'tools'),
-    ownArchitecture,
-  );
+  const debs = new Set([
+    ...debian12.downloadWithDependencies(libraryPackages),
+    ...builder.downloadWithDependencies(toolPackages(architecture)),
+  ]);
+  const tools = unpackTools([...debs], join(work, 'tools'), architecture);
   const compiled = compile(debian13.downloadSource('pgbouncer', version), join(work, 'source'), tools);
 
   const [old, root, result] = ['old', 'root', 'result'].map((name) => join(work, name));
@@ -59,6 +60,12 @@ function build(debian13, version, ownVersion, work) {
   copyFileSync(compiled, join(result, 'new'));
   copyFileSync(join(old, program), join(result, 'old'));
   return result;
+}
+
+function openDebian12(work, architecture) {
+  const archive = new Archive(join(work, `bookworm-${architecture}`), 'bookworm', architecture);
+  archive.update(['deb']);
+  return archive;
 }
 
 /** The control file of the backport, from the control files of Debian 13's and Debian 12's package. */

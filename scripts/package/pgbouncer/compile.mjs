@@ -1,5 +1,5 @@
 // Compiles PgBouncer with Debian 12's compiler and libraries. They are unpacked into a folder, so the result does not
-// depend on this machine, which needs no compiler of its own.
+// depend on this machine, which needs no compiler of its own. For another architecture, it uses Debian's cross-compiler.
 import {
   lstatSync,
   mkdirSync,
@@ -13,13 +13,22 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { filesBelow } from '../../lib/checkout.mjs';
 import { Problem } from '../../lib/problem.mjs';
-import { architectures } from '../architectures.mjs';
+import { architectures, ownArchitecture } from '../architectures.mjs';
 import { run } from '../run.mjs';
 
-export const buildPackages = [
-  ...['gcc', 'make', 'patch', 'pkgconf', 'xz-utils'],
-  ...['libc6-dev', 'libc-ares-dev', 'libevent-dev', 'libpam0g-dev', 'libssl-dev', 'libsystemd-dev'],
+/** The packages of the hosts' architecture. */
+export const libraryPackages = [
+  ...['libc6-dev', 'libc-ares-dev', 'libevent-dev'],
+  ...['libpam0g-dev', 'libssl-dev', 'libsystemd-dev'],
 ];
+
+/** The packages of this machine's architecture that compile for `architecture`. */
+export function toolPackages(architecture) {
+  const crossCompiler = `gcc-${architectures[architecture].triplet.replace('_', '-')}`;
+  return [architecture === ownArchitecture ? 'gcc' : crossCompiler, 'make', 'patch', 'pkgconf', 'xz-utils'];
+}
+
+const ownTriplet = architectures[ownArchitecture]?.triplet;
 
 /** The hardening that Debian 12's dpkg-buildflags asks for. */
 const flags = {
@@ -29,7 +38,8 @@ const flags = {
 };
 
 /**
- * Unpacks the .deb files of `buildPackages` into `root`.
+ * Unpacks the .deb files of a compiler and of libraries into `root`. A later file replaces the programs of an earlier one.
+ * @param {string} architecture what the compiler compiles for
  * @returns the environment in which these programs are used
  */
 export function unpackTools(debs, root, architecture) {
@@ -43,11 +53,13 @@ export function unpackTools(debs, root, architecture) {
     symlinkSync(join(root, target), link);
   }
   // Only the unpacked programs may load the unpacked libraries. The shell of this machine may need newer ones.
-  const withLibraries = 'LD_LIBRARY_PATH="$SYSROOT/usr/lib/$TRIPLET" PATH="$SYSROOT/usr/bin:$PATH" exec';
+  const withLibraries = `LD_LIBRARY_PATH="$SYSROOT/usr/lib/${ownTriplet}" PATH="$SYSROOT/usr/bin:$PATH" exec`;
   const wrappers = {
-    gcc: `${withLibraries} gcc --sysroot="$SYSROOT"`,
+    gcc: `${withLibraries} ${triplet}-gcc --sysroot="$SYSROOT"`,
     'pkg-config': `${withLibraries} pkgconf`,
-    ...Object.fromEntries(['ar', 'readelf', 'strip'].map((name) => [name, `${withLibraries} ${name}`])),
+    ...Object.fromEntries(
+      ['ar', 'readelf', 'strip'].map((name) => [name, `${withLibraries} ${triplet}-${name}`]),
+    ),
     ...Object.fromEntries(['make', 'patch', 'xz'].map((name) => [name, `exec "$SYSROOT/usr/bin/${name}"`])),
   };
   const folder = join(root, 'wrappers');
@@ -58,6 +70,8 @@ export function unpackTools(debs, root, architecture) {
   return {
     ...flags,
     ...{ CC: 'gcc', LC_ALL: 'C', PATH: `${folder}:/usr/bin:/bin`, SYSROOT: root, TRIPLET: triplet },
+    // For a cross-compiler, `configure` would prefer this machine's programs with the triplet in their names.
+    ...{ AR: 'ar', STRIP: 'strip', PKG_CONFIG: 'pkg-config' },
     PKG_CONFIG_SYSROOT_DIR: root,
     PKG_CONFIG_LIBDIR: join(root, 'usr/lib', triplet, 'pkgconfig'),
     // These variables would add the headers and libraries of this machine.
@@ -83,7 +97,8 @@ export function compile({ upstream, debian }, folder, tools) {
     }
     inSource('patch', ['--strip=1', '--fuzz=0', '--batch', '--input', patch]);
   }
-  inSource('./configure', read('debian/rules').match(/--(with|without|enable|disable)-[\w=-]+/g) ?? []);
+  const features = read('debian/rules').match(/--(with|without|enable|disable)-[\w=-]+/g) ?? [];
+  inSource('./configure', [`--build=${ownTriplet}`, `--host=${tools.TRIPLET}`, ...features]);
   inSource('make', [`--jobs=${availableParallelism()}`, 'pgbouncer']);
   inSource('strip', ['--strip-unneeded', 'pgbouncer']);
   return join(folder, 'pgbouncer');

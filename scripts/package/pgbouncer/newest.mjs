@@ -2,7 +2,6 @@
 // 26.04's 1.25.1. It is not for all hosts: on Debian 13 it would replace a PgBouncer that gets Debian's security updates.
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { ownArchitecture } from '../architectures.mjs';
 import { run } from '../run.mjs';
 import { Archive } from './archive.mjs';
 
@@ -28,7 +27,7 @@ export function isNewestPgbouncer(path) {
 function build(unstable, version, ownVersion, work) {
   const original = unstable.download(`pgbouncer=${version}`);
   // Unstable may move on to libraries that the hosts lack. Ubuntu 26.04 is younger than Debian 13.
-  const debian13 = new Archive(join(work, 'trixie'), 'trixie', ownArchitecture);
+  const debian13 = new Archive(join(work, 'trixie'), 'trixie', unstable.architecture);
   debian13.update(['deb']);
   debian13.requireInstallable(original);
 

@@ -44,28 +44,25 @@ function ownVersionOf(version, { suffix }) {
  * @param {Variant} variant
  * @param {object} request
  * @param {boolean} request.looksForUpdate whether to ask Debian for a newer version, although there is an earlier build
+ * @param {string} [request.architecture] that of the hosts
  * @returns the path of the package
  * @throws Problem if there is no earlier build, and none can be made
  */
-export function providePgbouncer(variant, { looksForUpdate }) {
-  const cache = join(
-    process.env.XDG_CACHE_HOME || join(homedir(), '.cache'),
-    'pgcm/pgbouncer',
-    ownArchitecture,
-  );
+export function providePgbouncer(variant, { looksForUpdate, architecture = ownArchitecture }) {
+  const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'pgcm/pgbouncer', architecture);
   return withLock(
     () => say('waiting until another command has finished preparing this checkout'),
-    () => publish(variant, chooseBuild(variant, cache, looksForUpdate)),
+    () => publish(variant, architecture, chooseBuild(variant, architecture, cache, looksForUpdate)),
   );
 }
 
-function chooseBuild(variant, cache, looksForUpdate) {
+function chooseBuild(variant, architecture, cache, looksForUpdate) {
   const earlier = (existsSync(cache) ? readdirSync(cache) : [])
     .filter((name) => name.endsWith(variant.suffix))
     .sort((one, other) => statSync(join(cache, other)).mtimeMs - statSync(join(cache, one)).mtimeMs)[0];
   if (earlier !== undefined && !looksForUpdate) return join(cache, earlier);
   try {
-    return buildLatest(variant, cache);
+    return buildLatest(variant, architecture, cache);
   } catch (error) {
     // An error with a system call is one of the file system, such as a home folder that is read-only.
     if (!(error instanceof Problem) && error.syscall === undefined) throw error;
@@ -77,12 +74,12 @@ function chooseBuild(variant, cache, looksForUpdate) {
   }
 }
 
-function buildLatest(variant, cache) {
+function buildLatest(variant, architecture, cache) {
   mkdirSync(cache, { recursive: true });
   // The path of the cache may contain spaces, which PgBouncer's build cannot handle.
   const work = mkdtempSync(join(tmpdir(), 'pgcm-pgbouncer-'));
   try {
-    const origin = new Archive(join(work, variant.release), variant.release, ownArchitecture);
+    const origin = new Archive(join(work, variant.release), variant.release, architecture);
     timed(`looking for the latest PgBouncer of Debian ${variant.release}`, () => origin.update(['deb']));
     const version = origin.newestVersion('pgbouncer');
     const ownVersion = ownVersionOf(version, variant);
@@ -102,12 +99,13 @@ function buildLatest(variant, cache) {
   }
 }
 
-function publish(variant, build) {
-  const deb = inRepository('dist', `${variant.file}_${ownArchitecture}.deb`);
+function publish(variant, architecture, build) {
+  const deb = inRepository('dist', `${variant.file}_${architecture}.deb`);
+  const programs = architecture === ownArchitecture ? variant.programs : [];
   mkdirSync(inRepository('dist/pgbouncer'), { recursive: true });
   const targets = {
     'pgbouncer.deb': deb,
-    ...Object.fromEntries(variant.programs.map((name) => [name, inRepository('dist/pgbouncer', name)])),
+    ...Object.fromEntries(programs.map((name) => [name, inRepository('dist/pgbouncer', name)])),
   };
   for (const [name, target] of Object.entries(targets)) {
     const source = join(build, name);

@@ -96,6 +96,8 @@ export interface Timeouts {
   readonly health?: Limit;
   /** How old the results of the members' rehearsals may be. If undefined, they are not asked for. */
   readonly rehearsalAge?: Milliseconds | undefined;
+  /** The endpoint of a member that rehearses in full, whatever `rehearsalAge` says. */
+  readonly thorough?: string | undefined;
 }
 
 /** A member tries a silent one twice, and logs in to many databases. */
@@ -201,7 +203,7 @@ async function perMember(
 async function askNode(api: NodeApi, timeouts: Timeouts, signal: AbortSignal): Promise<NodeFacts> {
   const { health: limit = 0, inspection: timeout, patience = 0 } = timeouts;
   const { rehearse } = api;
-  const { rehearsalAge: age } = timeouts;
+  const age = api.endpoint === timeouts.thorough ? 0 : timeouts.rehearsalAge;
   const needless = new AbortController();
   const rehearsing =
     rehearse &&

@@ -18,8 +18,13 @@ describe('ten databases with slow logins, which take as long as hundreds', () =>
   before(async () => {
     members = await Members.prepare();
     ({ old: primary, next: standby } = await members.startPair());
-    for (let n = 1; n <= 8; n += 1) await primary.ask(`CREATE DATABASE tenant${n}`);
     const { socketDir: host, port } = primary.options.local;
+    await primary.ask('CREATE DATABASE tenant1');
+    const first = clientOf({ host, port, database: 'tenant1' });
+    await first.connect();
+    await first.query('CREATE UNLOGGED TABLE unused (id int)');
+    await first.end();
+    for (let n = 2; n <= 8; n += 1) await primary.ask(`CREATE DATABASE tenant${n} TEMPLATE tenant1`);
     const last = clientOf({ host, port, database: 'tenant8' });
     await last.connect();
     await last.query('CREATE UNLOGGED TABLE carts AS SELECT 1');

@@ -150,6 +150,7 @@ describe('the preparations for a switchover', () => {
     const node = Number(await primary.ask(`SELECT pg_relation_filenode('hot')::int`));
     const cached = await prepare(primary, 'list-cache');
     assert.deepEqual(cached.find((one) => one.node === node)?.parts, [0, 1, 2, 3]);
+    assert.ok(cached.every((one) => one.node >= 16_384 || !one.parts.includes(0)));
     assert.equal(await primary.ask(`SELECT count(*)::int FROM pg_proc WHERE proname = 'buffers'`), 0);
     await standby.ask('CHECKPOINT');
     assert.deepEqual(await prepare(standby, 'load-cache', cached), []);

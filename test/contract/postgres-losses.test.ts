@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { unloggedTablesResponse } from '../../src/adapters/grpc/checkup.js';
 import { unloggedTables } from '../../src/adapters/postgres/checkup/unlogged.js';
+import { withConnection } from '../../src/adapters/postgres/client/connection.js';
 import { switchoverFindings } from '../../src/checks/findings/all.js';
 import { unloggedFindings } from '../../src/checks/findings/losses.js';
 import { describeFinding } from '../../src/domain/checks/finding.js';
@@ -132,6 +133,21 @@ describe('what a switchover names beforehand', () => {
     assert.match(await said('loss-unknown'), /in these databases: closed \(/);
     await run(pg01, `ALTER DATABASE closed SET pgcm.accept_loss = '*'`);
     assert.equal(await said('loss-unknown'), '');
+  });
+
+  it('an unlogged table in a tablespace, without a login to a database that has none', async () => {
+    const sessions = async (): Promise<unknown> =>
+      (await run(pg01, `SELECT sessions FROM pg_stat_database WHERE datname = 'plain'`))[0]?.['sessions'];
+    await run(pg01, 'CREATE DATABASE plain', 'CREATE DATABASE spaced');
+    const login = { ...loginOf(pg01), database: 'spaced' };
+    await withConnection(login, 10_000, never, async (session) => {
+      await session.query('SET allow_in_place_tablespaces = on');
+      await session.query(`CREATE TABLESPACE fast LOCATION ''`);
+      await session.query('CREATE UNLOGGED TABLE public.carts TABLESPACE fast AS SELECT 1');
+    });
+    assert.match(await said('unlogged-tables'), /spaced.public.carts/);
+    assert.equal(await sessions(), '0');
+    await run(pg01, 'DROP DATABASE spaced');
   });
 
   it('a used unlogged sequence, unless its table is emptied too', async () => {

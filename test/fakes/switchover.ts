@@ -84,7 +84,7 @@ export class FakeCluster {
   /** If set, the proxies that join rehearse when they are asked to, with this result. */
   proxyFailures: ((proxy: string) => readonly Failure[]) | undefined;
   /** What the rehearsal of each node finds. */
-  nodeFailures: (node: string) => readonly Failure[] = () => [];
+  nodeFailures: (node: string, maxAge: number) => readonly Failure[] = () => [];
   /** Called after a request to move the primary was accepted. By default, the target is promoted at once. */
   onMove = (target: string): void => this.promote(target);
   /** Called after a node has paused its PgBouncer. */
@@ -330,7 +330,7 @@ export class FakeCluster {
     return {
       endpoint: `${name}:8080`,
       unloggedTables: () => Promise.resolve({ names: [], count: 0, skipped: [] }),
-      rehearse: () => Promise.resolve({ failures: this.nodeFailures(name), untried: 0 }),
+      rehearse: (maxAge) => Promise.resolve({ failures: this.nodeFailures(name, maxAge), untried: 0 }),
       recordSeen: () => Promise.resolve(undefined),
       healthCheck: async (_timeout, signal): Promise<NodeHealth> => {
         await act(`health ${name}`, signal);

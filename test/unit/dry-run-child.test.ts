@@ -6,7 +6,7 @@ import { DryRunChild } from '../../src/cli/switchover/dry-run-child.js';
 
 export const needsRealTime = 'it talks to processes';
 
-const SERVING = 'echo "$$ $1"; while read -r to; do echo "$$ $to"; done';
+const SERVING = 'while read -r to; do echo "$$ $to"; done';
 
 let children: ChildProcess[] = [];
 afterEach(() => {
@@ -16,7 +16,7 @@ afterEach(() => {
 
 async function ask(runs: DryRunChild, to: string, key = '', script = SERVING): Promise<string | undefined> {
   return runs.run(to, key, () => {
-    const child = spawn('sh', ['-c', script, 'sh', to], { stdio: ['pipe', 'pipe', 'inherit'] });
+    const child = spawn('sh', ['-c', script], { stdio: ['pipe', 'pipe', 'inherit'] });
     children.push(child);
     return child;
   });

@@ -6,7 +6,7 @@ import { pauseFindings } from '../../src/checks/findings/proxies.js';
 import { UNSAVED, type Failure, type ProxyRehearsal } from '../../src/domain/checks/rehearsal.js';
 import { foreign } from '../../src/domain/problems/problem.js';
 import { switchoverResult } from '../../src/domain/problems/switchover/results.js';
-import { dryRun } from '../../src/operations/switchover/dry-run.js';
+import { dryRun, passesRehearsal } from '../../src/operations/switchover/dry-run.js';
 import { examine } from '../../src/operations/switchover/examine.js';
 import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
 import { switchOverOrBack } from '../../src/operations/switchover/way-back.js';
@@ -135,6 +135,30 @@ describe('the rehearsal before a switchover', () => {
       named.refusals.map(({ kind, weight }) => [kind, weight]),
       [['clients-shut-out', 'overridable']],
     );
+  });
+});
+
+describe('the rehearsal of a restarted member', () => {
+  function passes(member: string): Promise<boolean> {
+    const members = ['pg01', 'pg02', 'pg03'].map((name) => ({ name, address: '', api: `${name}:8080` }));
+    const coordination = { read: () => Promise.resolve({ members, reports: [], moves: [] } as never) };
+    return passesRehearsal({ ...cluster.context({ to: member }), coordination }, member, never);
+  }
+
+  it('lets only that member try all its databases', async () => {
+    const thorough: string[] = [];
+    cluster.nodeFailures = (node, maxAge) => {
+      if (maxAge === 0) thorough.push(node);
+      return node === 'pg03' ? [noLogin(node)] : [];
+    };
+    assert.deepEqual([await passes('pg02'), thorough], [true, ['pg02']]);
+    assert.equal(await passes('pg03'), false);
+  });
+
+  it('fails if another member could not follow it, or if it is not known', async () => {
+    cluster.nodeFailures = (node) =>
+      node === 'pg01' ? [{ part: 'replication', member: 'pg02', about: '', why: 'no entry' }] : [];
+    assert.deepEqual([await passes('pg02'), await passes('pg04')], [false, false]);
   });
 });
 

@@ -91,12 +91,15 @@ function codeOf({ part, member, about }: Failure): FailureCode {
 }
 
 /** The kinds that members find about a member. Unlike those of proxies, a dry run gets them afresh. */
-export const memberKinds: ReadonlySet<string> = new Set([
+const memberKinds: ReadonlySet<string> = new Set([
   'database-shut',
   'library-missing',
   'replication-shut-out',
   'promotion-fails',
 ]);
+
+export const isAboutMember = ({ kind, subject }: Finding, member: string): boolean =>
+  subject === member && memberKinds.has(kind);
 
 /** The kinds that a new rehearsal may confirm or clear. */
 export const rehearsalKinds: ReadonlySet<string> = new Set([

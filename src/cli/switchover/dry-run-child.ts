@@ -3,8 +3,14 @@ import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import type { Milliseconds } from '../../domain/time.js';
 
-/** With this job, `pgcm failover --dry-run` runs again for each line on stdin, which names the target. */
+/** With this job, `pgcm failover --dry-run` answers each line on stdin, which is a `DryRunRequest` in JSON. */
 export const DRY_RUNS = 'dry-runs';
+
+export interface DryRunRequest {
+  readonly to: string;
+  /** Asks for the result of `passesRehearsal` instead of a plan. */
+  readonly isRehearsal?: boolean;
+}
 
 /** Long enough for the restart of a small standby. */
 const IDLE_LIMIT: Milliseconds = 10_000;
@@ -22,19 +28,18 @@ export class DryRunChild {
 
   /**
    * @param key only runs with the same key share a process
-   * @param spawn starts a process, which begins with the run for `to`
-   * @returns the plan, or undefined if the process has ended without one
+   * @returns the answer, or undefined if the process has ended without one
    */
-  async run(to: string, key: string, spawn: () => Child): Promise<string | undefined> {
+  async run(request: string, key: string, spawn: () => Child): Promise<string | undefined> {
     const idle = this.#take();
     if (idle?.key !== key) idle?.child.stdin.end();
     // A process that has died while it was idle says nothing about the checks.
-    const again = idle?.key === key ? await this.#ask(idle, key, to) : undefined;
-    return again ?? this.#ask(started(spawn()), key);
+    const again = idle?.key === key ? await this.#ask(idle, key, request) : undefined;
+    return again ?? this.#ask(started(spawn()), key, request);
   }
 
-  async #ask({ child, lines }: Running, key: string, to?: string): Promise<string | undefined> {
-    if (to !== undefined) child.stdin.write(`${to}\n`);
+  async #ask({ child, lines }: Running, key: string, request: string): Promise<string | undefined> {
+    child.stdin.write(`${request}\n`);
     const { value } = await lines.next();
     if (value === undefined) return undefined;
     this.#end();

@@ -9,7 +9,7 @@ import type { PauseState } from '../../domain/operations/upgrade.js';
 import { nodeApi } from '../../adapters/grpc/client.js';
 import { ATTEMPT_VARIABLE, resultOfAttempt } from '../../operations/switchover/attempt-of-operation.js';
 import type { SwitchoverContext } from '../../operations/switchover/context.js';
-import { describeDryRun, dryRun } from '../../operations/switchover/dry-run.js';
+import { describeDryRun, dryRun, passesRehearsal } from '../../operations/switchover/dry-run.js';
 import type { Interrupt } from '../../operations/switchover/outcome.js';
 import type { SwitchoverStep } from '../../operations/switchover/pipeline.js';
 import { describeReport } from '../../operations/switchover/report.js';
@@ -22,7 +22,7 @@ import { requester } from '../../util/requester.js';
 import { isAppHost, isOperator } from '../app-host.js';
 import type { Command, CommandContext } from '../context.js';
 import { apiEndpoints, apiIdentity, coordinationStore, openEtcd } from '../../daemons/parts.js';
-import { DRY_RUNS } from './dry-run-child.js';
+import { DRY_RUNS, type DryRunRequest } from './dry-run-child.js';
 import { wireSwitchover, withFastPolls } from './wiring.js';
 import { asNotice, type Finding } from '../../domain/checks/finding.js';
 import { clusterFinding } from '../../domain/problems/switchover/cluster.js';
@@ -43,16 +43,21 @@ export const run: Command<'failover'> = async (given) => {
 
 async function runDryRuns(context: CommandContext<'failover'>): Promise<number> {
   const { config, signal } = context;
-  let status = await runFailover(context);
-  for await (const to of createInterface({ input: stdin, signal }))
-    status = await runFailover({ ...context, config: { ...config, to } });
-  return status;
+  for await (const line of createInterface({ input: stdin, signal })) {
+    const { to, isRehearsal = false } = JSON.parse(line) as DryRunRequest;
+    await runFailover({ ...context, config: { ...config, to } }, { isRehearsal });
+  }
+  return 0;
 }
 
-/** @param steps lets tests override the switchover steps, for example to kill a process during one of them */
+interface RunOptions extends Pick<DryRunRequest, 'isRehearsal'> {
+  /** Lets tests override the switchover steps, for example to kill a process during one of them. */
+  readonly steps?: readonly SwitchoverStep<SwitchoverContext>[];
+}
+
 export async function runFailover(
   { config, log, signal, stdout }: CommandContext<'failover'>,
-  { steps = switchoverSteps }: { readonly steps?: readonly SwitchoverStep<SwitchoverContext>[] } = {},
+  { steps = switchoverSteps, isRehearsal = false }: RunOptions = {},
 ): Promise<number> {
   const identity = await apiIdentity(config, log);
   const etcd = await openEtcd(config, log);
@@ -77,6 +82,10 @@ export async function runFailover(
       say(
         await (config['dry-run'] ? tryPause(context, signal) : holdPause(context, upgrade, onPaused, signal)),
       );
+      return 0;
+    }
+    if (isRehearsal) {
+      stdout.write(`${await passesRehearsal(context, config.to, signal)}\n`);
       return 0;
     }
     if (config['dry-run']) {

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { argv, env, execPath } from 'node:process';
 import type { Readable, Writable } from 'node:stream';
 import { setTimeout } from 'node:timers/promises';
-import { memberKinds } from '../../checks/findings/rehearsal.js';
+import { isAboutMember } from '../../checks/findings/rehearsal.js';
 import { declaration, variableName } from '../../config/options.js';
 import { NO_REPORT, type SwitchoverJob, type SwitchoverResult } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -14,7 +14,7 @@ import { programFile } from '../../util/files/package-root.js';
 import { REQUESTER_VARIABLE } from '../../util/requester.js';
 import { parseCommandLine } from '../parse.js';
 import { switchoverPlan } from '../text/json.js';
-import { DRY_RUNS, DryRunChild } from './dry-run-child.js';
+import { DRY_RUNS, DryRunChild, type DryRunRequest } from './dry-run-child.js';
 import { switchoverArguments } from './switchover-flags.js';
 import { describeFinding, isLoss, type Finding } from '../../domain/checks/finding.js';
 import { rowOf } from '../../domain/checks/finding-kinds.js';
@@ -39,7 +39,9 @@ export async function runSwitchover(
 ): Promise<SwitchoverResult> {
   if (job.kind === 'trial') return whyRefused('', ({ subject }) => !job.except.includes(subject), options);
   if (job.kind === 'rehearsal')
-    return whyRefused(job.of, ({ kind, subject }) => subject === job.of && memberKinds.has(kind), options);
+    return (await askChild({ to: job.of, isRehearsal: true }, options)) === 'true'
+      ? DONE
+      : whyRefused(job.of, (one) => isAboutMember(one, job.of), options);
   const args = ['--json', `--to=${job.to}`, '--dry-run=false'];
   const { status, output } = await outputOf(
     spawnFailover(args, options, job.attempt && `${job.kind} ${job.attempt}`, job.by),
@@ -89,13 +91,16 @@ export async function planSwitchover(
   to: string,
   options: SwitchoverOverrides,
 ): Promise<Pick<SwitchoverPlan, 'refusals' | 'findings'> | undefined> {
-  const plan = await dryRuns.run(to, JSON.stringify(options), () =>
-    spawnFailover(['--json', `--to=${to}`, '--dry-run=true'], options, DRY_RUNS),
-  );
+  const plan = await askChild({ to }, options);
   return plan === undefined
     ? undefined
     : switchoverPlan.parse(Buffer.from(plan), 'the output of pgcm failover');
 }
+
+const askChild = (request: DryRunRequest, options: SwitchoverOverrides): Promise<string | undefined> =>
+  dryRuns.run(JSON.stringify(request), JSON.stringify(options), () =>
+    spawnFailover(['--json', '--dry-run=true'], options, DRY_RUNS),
+  );
 
 async function outputOf(
   child: ChildProcessByStdio<Writable, Readable, null>,

@@ -1,9 +1,11 @@
 import type { SwitchoverPlan } from '../../domain/cluster/switchover.js';
 import { expectedPause } from '../../checks/findings/etcd.js';
-import { valueOf } from '../../checks/observe.js';
+import { isAboutMember, rehearsalFindings } from '../../checks/findings/rehearsal.js';
+import { ask, valueOf } from '../../checks/observe.js';
+import { QUICK_REHEARSAL } from '../../domain/checks/rehearsal.js';
 import { formatDuration } from '../../domain/spans.js';
 import type { SwitchoverContext } from './context.js';
-import { examine } from './examine.js';
+import { examine, observeCluster } from './examine.js';
 import { exitStatus } from './outcome.js';
 import type { SwitchoverStep } from './pipeline.js';
 import { describeWeighed } from '../../domain/checks/finding.js';
@@ -26,6 +28,28 @@ export async function dryRun(
     findings: findings.filter((finding) => !refusals.includes(finding)),
     expected: expectedPause(reports),
   };
+}
+
+/**
+ * Whether the rehearsal finds nothing against this member. Only it tries all its databases, which spares the primary.
+ * If not, it takes a whole dry run to tell whether the primary has the same fault.
+ */
+export async function passesRehearsal(
+  context: SwitchoverContext,
+  member: string,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const { coordination, options } = context;
+  const known = await ask(
+    coordination && ((on) => coordination.read(on)),
+    'etcd',
+    options.etcdTimeout,
+    signal,
+  );
+  const thorough = valueOf(known)?.members.find(({ name }) => name === member)?.api;
+  if (!context.apis.some(({ endpoint }) => endpoint === thorough)) return false;
+  const facts = await observeCluster(context, { rehearsalAge: QUICK_REHEARSAL, thorough }, signal);
+  return !rehearsalFindings(facts, member).some((one) => isAboutMember(one, member));
 }
 
 /** The text output of --dry-run. */

@@ -5,6 +5,7 @@ import { isOnLostHost } from '../../checks/findings/absent.js';
 import { blockingFindings, switchoverFindings } from '../../checks/findings/all.js';
 import { chooseTarget } from '../../checks/findings/standbys.js';
 import { addressOf, ask, observe, primaryNode, REHEARSAL_TIMEOUT, valueOf } from '../../checks/observe.js';
+import type { Facts, Timeouts } from '../../checks/observe.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
 import type { PlannedMove, SwitchoverContext, SwitchoverOptions } from './context.js';
@@ -26,6 +27,27 @@ export function inspectionTimeout({ healthCheckTimeout }: SwitchoverOptions): Li
   return extendedBy(healthCheckTimeout, 3_000);
 }
 
+export function observeCluster(
+  context: SwitchoverContext,
+  rehearsals: Pick<Timeouts, 'rehearsalAge' | 'thorough'>,
+  signal: AbortSignal,
+): Promise<Facts> {
+  const { apis, routes, topology, proxies, history, lockView, coordination, alarms, options } = context;
+  const { probeHost: probe } = context;
+  const absences = probe && { probe, known: context.facts?.absent ?? [] };
+  return observe(
+    { apis, routes, topology, proxies, history, lockView, coordination, alarms, absences },
+    {
+      etcd: options.etcdTimeout,
+      inspection: inspectionTimeout(options),
+      health: options.healthCheckTimeout,
+      patience: options.patience,
+      ...rehearsals,
+    },
+    signal,
+  );
+}
+
 /** If the proxies take this much longer than the members, the members are asked again. */
 const STILL_FRESH: Milliseconds = 200;
 
@@ -42,21 +64,9 @@ export async function examine(
   rehearsalAge?: Milliseconds,
   atProxies?: () => Promise<unknown>,
 ): Promise<readonly Finding[]> {
-  const { apis, routes, topology, proxies, history, lockView, coordination, alarms, options } = context;
-  const { probeHost: probe, ofCaller = [] } = context;
+  const { proxies, options, ofCaller = [] } = context;
   if (blockingFindings(ofCaller, options).length > 0) return (context.findings = ofCaller);
-  const absences = probe && { probe, known: context.facts?.absent ?? [] };
-  const observing = observe(
-    { apis, routes, topology, proxies, history, lockView, coordination, alarms, absences },
-    {
-      etcd: options.etcdTimeout,
-      inspection: inspectionTimeout(options),
-      health: options.healthCheckTimeout,
-      patience: options.patience,
-      rehearsalAge,
-    },
-    signal,
-  );
+  const observing = observeCluster(context, { rehearsalAge }, signal);
   const listing = atProxies?.().then(() =>
     ask((on) => proxies.list(on), 'etcd', options.etcdTimeout, signal),
   );

@@ -14,6 +14,8 @@ import { guardedDatabases, type GuardedDatabase } from './expendable.js';
 /** For one database. */
 const TIME_LIMIT: Milliseconds = 10_000;
 const CONNECTIONS = 4;
+/** With millions of files, the logins are quicker than their list. */
+const LISTING_LIMIT: Milliseconds = 1_000;
 
 /** Fewer forgotten rows do a table no harm. */
 const MANY_CHANGES = 100_000;
@@ -51,6 +53,20 @@ const relationsWith = (state: string): string => `
       GREATEST(pg_stat_get_dead_tuples(c.oid), pg_stat_get_mod_since_analyze(c.oid))
   END`;
 
+/**
+ * The databases in which a login would find nothing: each unlogged relation has an init fork, and the changes of a table
+ * also count for its database.
+ */
+const UNAFFECTED = `
+  WITH folders AS (
+    SELECT 'base' AS folder UNION ALL
+    SELECT concat_ws('/', 'pg_tblspc', link, version)
+    FROM pg_ls_dir('pg_tblspc') link, pg_ls_dir('pg_tblspc/' || link) version
+    WHERE version ^@ ('PG_' || current_setting('server_version_num')::int / 10000 || '_'))
+  SELECT d.datname::text FROM pg_database d JOIN pg_stat_database ON datid = d.oid
+  WHERE datallowconn AND tup_inserted + tup_updated + tup_deleted < ${MANY_CHANGES} AND NOT EXISTS (
+    SELECT FROM folders, pg_ls_dir(folder || '/' || d.oid, true, false) file WHERE right(file, 5) = '_init')`;
+
 const LOCK_NOT_AVAILABLE = '55P03';
 const NO_SUCH_DATABASE = '3D000';
 
@@ -69,7 +85,7 @@ export async function unloggedTables(
   signal: AbortSignal,
   which: 'used' | 'all' = 'used',
 ): Promise<UnloggedTables> {
-  const waiting = [...(await withConnection(options, TIME_LIMIT, signal, guardedDatabases))];
+  const waiting = [...(await withConnection(options, TIME_LIMIT, signal, databasesToSearch))];
   const found: (readonly FoundRelation[])[] = [];
   const failed: GuardedDatabase[] = [];
   const work = async (): Promise<void> => {
@@ -96,6 +112,17 @@ export async function unloggedTables(
     ...(sequences.count > 0 && { sequences }),
     ...(unvacuumed.count > 0 && { unvacuumed }),
   };
+}
+
+async function databasesToSearch(connection: Connection): Promise<readonly GuardedDatabase[]> {
+  const all = await guardedDatabases(connection);
+  const [role] = await connection.query(
+    `SET jit = off; SET statement_timeout = ${LISTING_LIMIT}; SELECT current_setting('is_superuser')::bool AS may_list`,
+  );
+  // Without the list, each database gets its login.
+  const rows = role?.['may_list'] === true ? await connection.query(UNAFFECTED).catch(() => []) : [];
+  const unaffected = new Set(rows.map(({ datname }) => datname));
+  return all.filter(({ name }) => !unaffected.has(name));
 }
 
 async function relationsIn(

@@ -24,6 +24,7 @@ const READS_AT_ONCE = 2;
  * The site's event triggers do not fire for the function, and the rollback removes it again.
  * The busiest parts come first, because the time may not suffice for all. If
  * the cached pages are scattered, the limit keeps the target from reading far more than fits into its memory.
+ * The first part of each catalog is left out: the target has just logged in to every database for its rehearsal.
  */
 const LIST = `
   BEGIN READ WRITE;
@@ -33,7 +34,7 @@ const LIST = `
     SELECT tablespace::int8, database::int8, node::int8, (page / ${PAGES_PER_PART})::int AS part, sum(uses + 1) AS uses
     FROM pg_temp.buffers()
       AS (id int, node oid, tablespace oid, database oid, fork int2, page int8, is_dirty bool, uses int2, pins int)
-    WHERE fork = 0 GROUP BY 1, 2, 3, 4 ORDER BY 5 DESC
+    WHERE fork = 0 AND (node >= 16384 OR page >= ${PAGES_PER_PART}) GROUP BY 1, 2, 3, 4 ORDER BY 5 DESC
     LIMIT least(${MOST_PARTS}, 2 * pg_size_bytes(current_setting('shared_buffers')) / ${PART_BYTES})) AS busiest
   GROUP BY 1, 2, 3 ORDER BY avg(uses) DESC;
   ROLLBACK`;

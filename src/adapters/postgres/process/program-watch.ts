@@ -35,7 +35,9 @@ export async function launchOf(options: ServerOptions, log: Log, signal: AbortSi
   const environment = { [GLIBC_VARIABLE]: await installedGlibc(signal) };
   if (copy === undefined) return { program, environment };
   try {
+    const stamp = await stampOf(copy);
     await renewCopy(copy, signal);
+    known = { stamp, isOld: false };
     return { program: programIn(copy), environment };
   } catch (error) {
     if (signal.aborted) throw error;
@@ -68,34 +70,34 @@ export async function programState(
   const program = await programOf(options, 'postgres').catch(() => undefined);
   const copy = program === undefined ? undefined : await copyFor(program, options.stateDirectory);
   const isCopy = copy !== undefined && running === programIn(copy);
-  const isOld = (isCopy && (await compare(copy, pid))) || (await isReplaced(pid));
+  const isOld = (isCopy && (await compare(copy))) || (await isReplaced(pid));
   const old = isOld ? ({ isOldProgram: true } as const) : {};
   if (running.endsWith(' (deleted)')) return { ...old, exposure: 'mixed' };
   if (isCopy || copy === undefined) return old;
   return { ...old, exposure: (await variableOf(pid, NO_COPY)) === undefined ? 'exposed' : 'uncopied' };
 }
 
-type Comparison = (copy: ProgramCopy, pid: number) => Promise<boolean>;
+type Comparison = (copy: ProgramCopy) => Promise<boolean>;
 
-/** The watch's last comparison of a copy with its original. One takes thousands of system calls. */
+/** The last comparison of a copy with its original. One takes thousands of system calls. */
 let known = { stamp: '', isOld: false };
 
 /** An installation changes one of these folders, so a member need not look at each file. */
-async function stampOf({ original, folder }: ProgramCopy, pid: number): Promise<string> {
+async function stampOf({ original, folder }: ProgramCopy): Promise<string> {
   const folders = await Promise.all(['bin', 'lib'].map((name) => stat(join(original, name))));
-  return [folder, pid, ...folders.map(({ ctimeMs }) => ctimeMs)].join(' ');
+  return [folder, ...folders.map(({ ctimeMs }) => ctimeMs)].join(' ');
 }
 
 /** Like `isOutdated`, but takes the watch's result if nothing has been installed since. */
-export const isOutdatedNow: Comparison = async (copy, pid) =>
-  (await stampOf(copy, pid)) === known.stamp ? known.isOld : isOutdated(copy);
+export const isOutdatedNow: Comparison = async (copy) =>
+  (await stampOf(copy)) === known.stamp ? known.isOld : isOutdated(copy);
 
 /** Looks regularly, and gives the running server the extensions that were installed since its start. */
 export function programWatch(options: ServerOptions): (signal: AbortSignal) => Promise<ProgramState> {
   const code = new CodeWatch();
   return (signal) => {
-    const compare: Comparison = async (copy, pid) => {
-      const stamp = await stampOf(copy, pid);
+    const compare: Comparison = async (copy) => {
+      const stamp = await stampOf(copy);
       if (stamp !== known.stamp) known = { stamp, isOld: await completeCopy(copy, signal) };
       return known.isOld;
     };

@@ -89,7 +89,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'remove this host from the cluster',
     about: [
       'Stops PostgreSQL, PgBouncer and etcd on this host, and removes the host from the cluster. The database stays on the ' +
-        "disk. The primary can leave only as the last database host. It then gives the database back to Debian's service. Needs root.",
+        'disk. The primary can leave only as the last database host. It then gives the database back to the service of its package. Needs root.',
       'After an application host has left, revoke its certificate: run `pgcm remove NODE` on a database host.',
     ],
   },

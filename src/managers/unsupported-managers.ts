@@ -1,6 +1,7 @@
 import { basename, join, resolve } from 'node:path';
 import type { HostProcess, OtherManager, ServerSite, Sign } from '../domain/cluster/other-manager.js';
 import { shellWord } from '../util/text/shell-word.js';
+import { platform } from '../util/this-platform.js';
 
 /** The signs of the cluster managers that pgcm cannot work with. */
 
@@ -58,7 +59,7 @@ export const autoFailoverSigns: OtherManager = {
 };
 
 async function homeOfPostgres(site: ServerSite): Promise<string> {
-  return (await site.run('getent', ['passwd', 'postgres']))?.split(':')[5] ?? '/var/lib/postgresql';
+  return (await site.run('getent', ['passwd', 'postgres']))?.split(':')[5] ?? platform.postgresHome;
 }
 
 /** The value of a flag on the command line of a process. */

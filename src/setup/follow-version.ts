@@ -6,7 +6,8 @@ import {
   writeSecrets,
   type ClusterSecrets,
 } from './certificates/cluster-secrets.js';
-import { endClusterGuard, guardFromDebian } from './debian/guard.js';
+import { endClusterGuard } from './debian/guard.js';
+import { packagedServer } from './packaging/local.js';
 import { editConfig } from './programs/config-edit.js';
 import type { System } from './system.js';
 
@@ -18,13 +19,13 @@ export async function currentSecrets(system: Pick<System, 'read'>): Promise<Clus
   return /^\d+$/.test(version) ? { ...secrets, postgres: version } : secrets;
 }
 
-/** After a major upgrade, joining hosts need the new version, and apt must keep its packages. Needs root. */
+/** After a major upgrade, joining hosts need the new version, and the guard must cover it. Needs root. */
 export async function followVersion(system: System): Promise<void> {
   const [stored, current] = [await readSecrets(system), await currentSecrets(system)];
   if (stored === undefined || current === undefined) return;
   await forgetMovedFile(system, stored);
   if (current.postgres === stored.postgres) return;
-  await guardFromDebian(system, current);
+  await packagedServer.guard(system, current);
   await writeSecrets(system, current);
 }
 

@@ -1,11 +1,11 @@
 import { createSocket } from 'node:dgram';
-import { existsSync } from 'node:fs';
-import { readdir } from 'node:fs/promises';
 import { hostname, networkInterfaces } from 'node:os';
 import { PgcmError } from '../domain/errors.js';
 import { etcdOfHost } from './etcd/binary.js';
 import type { System } from './system.js';
 import { localVip } from './programs/virtual-address.js';
+import { platform } from '../util/this-platform.js';
+import { installedVersions, VERSION_PLACEHOLDER } from '../adapters/postgres/process/programs.js';
 
 /** This host, as the other hosts see it. */
 export interface Host {
@@ -67,15 +67,10 @@ async function addressTowards(host: string): Promise<string | undefined> {
   });
 }
 
-/**
- * The major versions of the PostgreSQL servers that are installed, the newest first. A folder alone does not count,
- * because the packages of the client and of extensions create it too.
- */
-export async function installedPostgres(folder: string = '/usr/lib/postgresql'): Promise<readonly string[]> {
-  const found = await readdir(folder).catch(() => []);
-  return found
-    .filter((name) => /^\d+$/.test(name) && existsSync(`${folder}/${name}/bin/postgres`))
-    .sort((a, b) => Number(b) - Number(a));
+/** The major versions of the PostgreSQL servers that are installed, the newest first. */
+export async function installedPostgres(root = platform.postgresRoot): Promise<readonly string[]> {
+  const found = await installedVersions([`${root(VERSION_PLACEHOLDER)}/bin`]);
+  return found.map(({ version }) => String(version));
 }
 
 /** Returns the minor version of this host's etcd, such as `3.5`, or undefined if it has none. */

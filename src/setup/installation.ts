@@ -3,9 +3,10 @@ import { dirname } from 'node:path';
 import { PgcmError } from '../domain/errors.js';
 import { places } from './places.js';
 import type { System } from './system.js';
+import { platform } from '../util/this-platform.js';
 
 /**
- * npm installs only the program. Without the users and units of the Debian package, a setup would fail halfway.
+ * npm installs only the program. Without the users and units of the .deb or the RPM, a setup would fail halfway.
  * @throws PgcmError `refused`
  */
 export async function requirePackage(system: Pick<System, 'succeeds'>, command: string): Promise<void> {
@@ -13,8 +14,8 @@ export async function requirePackage(system: Pick<System, 'succeeds'>, command: 
   if (await system.succeeds('sh', ['-c', check])) return;
   throw new PgcmError(
     'refused',
-    `pgcm ${command} needs the system users and systemd units of pgcm's Debian package, which ${hostname()} lacks. ` +
-      'Build the package in a checkout with `npm run package`, and install it with apt',
+    `pgcm ${command} needs the system users and systemd units of pgcm's package, which ${hostname()} lacks. ` +
+      platform.advice.installPgcm,
   );
 }
 

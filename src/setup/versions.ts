@@ -15,6 +15,7 @@ import { PREVIOUS_RELEASE, tooOld } from '../util/version.js';
 import { etcdOfHost } from './etcd/binary.js';
 import { programOf } from './programs/postmaster.js';
 import type { System } from './system.js';
+import { platform } from '../util/this-platform.js';
 
 export interface Programs {
   readonly etcd?: boolean;
@@ -37,7 +38,7 @@ export async function installedVersions(
   };
   return {
     postgres: postgres === undefined ? undefined : await releaseOf(postgres),
-    pgbouncer: bouncer === true ? await ask('/usr/sbin/pgbouncer', '--version') : undefined,
+    pgbouncer: bouncer === true ? await ask(platform.pgbouncer, '--version') : undefined,
     etcd: etcd === true ? (await etcdOfHost(system))?.version : undefined,
     pgbackrest: postgres === undefined ? undefined : await ask('pgbackrest', 'version'),
   };
@@ -54,7 +55,7 @@ export async function requireVersions(
   programs: Programs,
   cluster: 'new' | 'existing' = 'new',
 ): Promise<string> {
-  const problems = versionProblems(hostname(), await installedVersions(system, programs));
+  const problems = versionProblems(hostname(), await installedVersions(system, programs), platform);
   const refusing: readonly VersionSeverity[] =
     cluster === 'new' ? ['refused', 'refused in a new cluster'] : ['refused'];
   const refused = problems.filter(({ severity }) => refusing.includes(severity));

@@ -6,7 +6,7 @@ import { sessionIni } from '../../src/adapters/pgbouncer/endpoints/session-ini.j
 import { aliasesIn, bouncerRules, type SiteRule } from '../../src/adapters/pgbouncer/hba.js';
 import { contains } from '../../src/util/net/networks.js';
 import { newTemplate } from '../../src/setup/programs/bouncer.js';
-import { sandboxFor } from '../../src/setup/debian/folders.js';
+import { sandboxFor } from '../../src/setup/packaging/folders.js';
 import { places } from '../../src/setup/places.js';
 import { withClientRules } from '../../src/setup/takeover/client-rules.js';
 import {

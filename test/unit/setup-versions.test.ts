@@ -10,6 +10,7 @@ import { installedPostgres } from '../../src/setup/host.js';
 import { wantedPostgres } from '../../src/setup/init/postgres-version.js';
 import { installedVersions, requireVersions } from '../../src/setup/versions.js';
 import { all, host } from '../fakes/versions.js';
+import { debian } from '../../src/domain/platform/debian.js';
 
 it("the versions of Debian 12 and 13, and of Ubuntu 24.04, are accepted with pgcm's etcd", async () => {
   await requireVersions(host('3.5.30', '1.18.0', '2.45'), all('15'));
@@ -62,7 +63,7 @@ it('each version is judged by the first row of the table that it matches', () =>
     [{ postgres: '17.4' }, 'refused', 'version-has-bug', '17.5'],
   ] as const)
     assert.deepEqual(
-      versionProblems('pg01', versions).map((one) => [
+      versionProblems('pg01', versions, debian).map((one) => [
         one.severity,
         one.finding.code,
         one.finding.values['fixed'],
@@ -86,7 +87,7 @@ it('a client is no server', async (test) => {
     mkdirSync(dirname(join(folder, file)), { recursive: true });
     writeFileSync(join(folder, file), '');
   }
-  assert.deepEqual(await installedPostgres(folder), ['17', '16']);
+  assert.deepEqual(await installedPostgres((version) => join(folder, version)), ['17', '16']);
 });
 
 it('the chosen version must be that of the data, if there is any', () => {

@@ -3,6 +3,7 @@ import { it } from 'node:test';
 import { postgresFault, versionFindings } from '../../src/domain/checks/versions.js';
 import { installedVersions, requireVersions } from '../../src/setup/versions.js';
 import { all, host } from '../fakes/versions.js';
+import { debian } from '../../src/domain/platform/debian.js';
 
 it('an etcd whose access control does not hold begins no cluster, but can enter one', async () => {
   for (const version of ['3.4.23', '3.4.30', '3.5.16', '3.5.29', '3.6.10']) {
@@ -81,14 +82,14 @@ it('a release of PostgreSQL that can lose commits is refused, and the status nam
     const advice = new RegExp(`PostgreSQL ${bad} .*lose commits.*apt install postgresql-${major}\\)$`);
     for (const cluster of ['new', 'existing'] as const)
       await assert.rejects(requireVersions(having(bad), programs, cluster), advice);
-    const found = versionFindings('pg01', await installedVersions(having(bad), programs));
+    const found = versionFindings('pg01', await installedVersions(having(bad), programs), debian);
     assert.deepEqual(
       found.map(({ kind }) => kind),
       ['bad-version'],
     );
-    assert.match(postgresFault(bad) ?? '', advice);
+    assert.match(postgresFault(bad, debian) ?? '', advice);
     assert.equal(await requireVersions(having(good), programs), '');
-    assert.equal(postgresFault(good), undefined);
-    assert.deepEqual(versionFindings('pg01', programs), []);
+    assert.equal(postgresFault(good, debian), undefined);
+    assert.deepEqual(versionFindings('pg01', programs, debian), []);
   }
 });

@@ -93,7 +93,9 @@ export class FileRunner {
     if (kind === 'contract' || kind === 'acceptance') return {};
     // Tests compare paths, and on macOS the temporary folder is behind a symbolic link.
     const TMPDIR = realpathSync(tmpdir());
-    return kind === 'linux' ? { TMPDIR } : { TMPDIR, PATH: this.#pathWithOnlyShell() };
+    // These tests expect Debian's paths and advice on every machine.
+    const usual = { TMPDIR, SYSTEMD_OS_RELEASE: '/dev/null' };
+    return kind === 'linux' ? usual : { ...usual, PATH: this.#pathWithOnlyShell() };
   }
 
   /** With this PATH, a portable test that starts another program fails for its author, and not only on other systems. */

@@ -10,6 +10,7 @@ const programs: Readonly<Record<string, readonly string[]>> = {
   deletions: ['scripts/test/deletions.mjs'],
   sentences: ['scripts/test/sentences.mjs'],
   'manager names': ['scripts/test/manager-names.mjs'],
+  'platform names': ['scripts/test/platform-names.mjs'],
 };
 
 export async function lint(print: Print, signal: AbortSignal): Promise<Result> {

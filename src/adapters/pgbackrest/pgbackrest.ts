@@ -28,6 +28,7 @@ import type { Amount } from '../../util/tasks/progress.js';
 import { changedFiles, fileLog, type Workload } from './file-counts.js';
 import { PgBackRestError } from './errors.js';
 import { removeTree } from '../../util/files/folders.js';
+import { platform } from '../../util/this-platform.js';
 
 const STANZA = '--stanza=pgcm';
 
@@ -393,7 +394,7 @@ export class PgBackRest {
     });
     if (result.status === 0 || accepted.includes(result.status)) return result;
     if (result.status === 127)
-      throw this.#error(what, 'it is not installed. Run there: apt install pgbackrest');
+      throw this.#error(what, `it is not installed. Run there: ${platform.commands.install('pgbackrest')}`);
     // Newer versions write an error in the configuration to stdout.
     const found = /ERROR: [^]*/.exec(result.stderr) ?? /ERROR: \[\d+\].*/.exec(result.stdout);
     throw this.#error(

@@ -7,6 +7,7 @@ import { z } from 'zod';
 import { PgcmError } from '../../domain/errors.js';
 import type { RepositorySettings } from './pgbackrest-config.js';
 import { serviceKey } from './service-key.js';
+import { platform } from '../../util/this-platform.js';
 
 /** @param key the name of the object, after a slash */
 type Upload = (
@@ -154,7 +155,7 @@ async function send(
 ): Promise<string> {
   // Like pgBackRest, trust the CAs of the system, and not those that come with Node.js.
   const ca = await (caFile === undefined
-    ? readFile('/etc/ssl/certs/ca-certificates.crt').catch(() => undefined)
+    ? readFile(platform.caBundle).catch(() => undefined)
     : readFile(caFile));
   const answer = await new Promise<IncomingMessage>((resolve, reject) => {
     request(url, { ...how, ca, agent: false }, resolve)

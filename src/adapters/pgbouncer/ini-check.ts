@@ -9,6 +9,7 @@ import { MissingFile } from '../../util/files/if-exists.js';
 import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 import { isFullyKnown, parameterProblem, sectionProblem, settingProblem, type Dialect } from './dialect.js';
 import { iniItems, parametersOf, type IniItem } from './ini-syntax.js';
+import { platforms } from '../../domain/platform/platforms.js';
 
 /**
  * Finds out beforehand whether PgBouncer can load a configuration. PgBouncer has no command for this. It answers OK to
@@ -32,7 +33,7 @@ const TIMEOUT: Milliseconds = 1_000;
 /** PgBouncer's own limit. */
 const MAX_INCLUDE_DEPTH = 10;
 
-const PROGRAMS = ['/usr/sbin/pgbouncer', '/usr/bin/pgbouncer', '/usr/local/bin/pgbouncer'];
+const PROGRAMS = [...Object.values(platforms).map(({ pgbouncer }) => pgbouncer), '/usr/local/bin/pgbouncer'];
 
 /** Never throws. The first PgBouncer that answers counts. Returns undefined if none does. */
 export function dialectOf(bouncers: readonly Speaker[], signal: AbortSignal): Promise<Dialect | undefined> {

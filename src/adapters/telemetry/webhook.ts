@@ -6,6 +6,7 @@ import { trustingSystem } from '../../util/crypto/system-cas.js';
 import { http } from '../../util/net/node-http.js';
 import { withTimeout } from '../../util/time/deadline.js';
 import { describeLimit } from '../../util/time/limits.js';
+import { platform } from '../../util/this-platform.js';
 
 const LIMIT: Milliseconds = 10_000;
 
@@ -75,7 +76,7 @@ function connectionError(code: string): PgcmError {
   if (/SELF_SIGNED|^UNABLE_TO_(GET_ISSUER|VERIFY)/.test(code))
     return new PgcmError(
       'invalid-answer',
-      `this host does not trust the receiver's certificate (${code}). On each database host, install the package ca-certificates, save its CA as /usr/local/share/ca-certificates/NAME.crt, and run: update-ca-certificates`,
+      `this host does not trust the receiver's certificate (${code}). ${platform.advice.trustCa}`,
     );
   if (code.includes('CERT'))
     return new PgcmError(

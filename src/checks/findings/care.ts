@@ -10,6 +10,7 @@ import { asNotice, type Finding } from '../../domain/checks/finding.js';
 import { care } from '../../domain/problems/findings/care.js';
 import { some, unprefixed } from '../../domain/problems/findings/phrases.js';
 import { foreign } from '../../domain/problems/problem.js';
+import { platform } from '../../util/this-platform.js';
 
 /** What `pgcm status` says about updates of the operating system. */
 export function careFindings(facts: Facts): readonly Finding[] {
@@ -18,7 +19,7 @@ export function careFindings(facts: Facts): readonly Finding[] {
   return [
     ...postgresFindings(reports),
     ...shared(hosts.filter(({ name }) => !isOff(name, facts)).flatMap(oldServices)),
-    ...shared(hosts.flatMap(({ name, versions = {} }) => versionFindings(name, versions))),
+    ...shared(hosts.flatMap(({ name, versions = {} }) => versionFindings(name, versions, platform))),
     ...siteFileProblems(hosts),
     ...sortFindings(reports, sortOrder?.stale),
     ...changeFindings(caChange, hosts),

@@ -16,6 +16,7 @@ import type { Part } from './parts.js';
 import { withoutComments } from './redact.js';
 import { withoutStatements } from '../../adapters/postgres/output/redaction.js';
 import { journal } from '../../adapters/telemetry/journalctl.js';
+import { platform } from '../../util/this-platform.js';
 
 const LIMIT: Milliseconds = 30_000;
 
@@ -30,15 +31,15 @@ const UNITS = [
   'hand-over',
   'shutdown',
 ] as const;
-const PACKAGES = ['pgcm', 'postgresql-[0-9]*', 'pgbouncer', 'etcd-server', 'keepalived'] as const;
 
 /** The parts of a report that describe this host. Each file is named here, so that no key can slip in. */
 export function hostParts(loaded: Loaded, signal: AbortSignal): readonly Part[] {
   const { config } = loaded;
+  const [lister, ...packages] = platform.listPackages;
   const settings = [...postgresFiles(config), config['pgbouncer-config-file']];
   return [
     { name: 'host.txt', read: () => aboutHost(signal) },
-    { name: 'packages.txt', read: () => output('dpkg-query', ['--show', ...PACKAGES], signal) },
+    { name: 'packages.txt', read: () => output(lister, packages, signal) },
     { name: 'settings/pgcm.toml', read: () => Promise.resolve(optionsText(loaded)) },
     ...settings.map((path, at) => ({
       name: `settings/${at === 0 ? 'postgresql.conf' : basename(path)}`,

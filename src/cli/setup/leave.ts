@@ -23,6 +23,7 @@ import { removeConfig } from '../../adapters/pgbackrest/pgbackrest-config.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { keptProblem, farewellWarning } from '../../domain/replication/lost-wal.js';
 import { keptCommitsFile } from '../../operations/recovery/own-wal.js';
+import { platform } from '../../util/this-platform.js';
 
 export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   requireRoot('leave');
@@ -89,7 +90,7 @@ async function handBack(
   const steps = handBackSteps({ ...given, note: (text) => notes.push(`${text}\n`) });
   // package/prerm looks for the beginning of this text.
   stdout.write(
-    `This is the last database host, so the cluster ends. PostgreSQL on ${given.name} restarts once, under Debian's service.\n\n`,
+    `This is the last database host, so the cluster ends. PostgreSQL on ${given.name} restarts once, under ${platform.postgresService}.\n\n`,
   );
   try {
     if (!(await runOrPlan(steps, isDryRun, stdout))) return;
@@ -97,7 +98,7 @@ async function handBack(
     if (notes.length > 0) stdout.write(`\n${notes.join('')}`);
   }
   stdout.write(
-    `\nThe database is writable, and no longer needs pgcm. To remove the package: apt purge pgcm\n`,
+    `\nThe database is writable, and no longer needs pgcm. To remove the package: ${platform.commands.removePgcm}\n`,
   );
 }
 

@@ -6,6 +6,7 @@ import {
   type VersionSeverity,
 } from '../problems/findings/versions.js';
 import { describeFinding, type Finding } from './finding.js';
+import type { Platform } from '../platform/platform.js';
 
 export * from '../problems/findings/versions.js';
 
@@ -46,21 +47,34 @@ export interface VersionProblem {
 }
 
 /** One problem for each program of this host that is known to be bad, or is not tested. */
-export function versionProblems(host: string, versions: ProgramVersions): readonly VersionProblem[] {
-  return programKeys.flatMap((key) => problemOf(host, key, versions) ?? []);
+export function versionProblems(
+  host: string,
+  versions: ProgramVersions,
+  platform: Platform,
+): readonly VersionProblem[] {
+  return programKeys.flatMap((key) => problemOf(host, key, versions, platform) ?? []);
 }
 
-export function versionFindings(host: string, versions: ProgramVersions): readonly Finding[] {
-  return versionProblems(host, versions).map((problem) => problem.finding);
+export function versionFindings(
+  host: string,
+  versions: ProgramVersions,
+  platform: Platform,
+): readonly Finding[] {
+  return versionProblems(host, versions, platform).map((problem) => problem.finding);
 }
 
 /** What to say of a release of PostgreSQL, such as 17.4, if it is known to be bad. */
-export function postgresFault(release: string): string | undefined {
-  const problem = problemOf('', 'postgres', { postgres: release });
+export function postgresFault(release: string, platform: Platform): string | undefined {
+  const problem = problemOf('', 'postgres', { postgres: release }, platform);
   return problem === undefined || problem.severity === 'note' ? undefined : describeFinding(problem.finding);
 }
 
-function problemOf(host: string, key: ProgramKey, versions: ProgramVersions): VersionProblem | undefined {
+function problemOf(
+  host: string,
+  key: ProgramKey,
+  versions: ProgramVersions,
+  platform: Platform,
+): VersionProblem | undefined {
   const { tested, bad } = versionTable[key];
   const version = versions[key];
   if (version === undefined) return undefined;
@@ -74,7 +88,10 @@ function problemOf(host: string, key: ProgramKey, versions: ProgramVersions): Ve
   if (fault !== undefined && version.includes('.')) {
     const { severity, fixed } = fault;
     const code = severity === 'note' ? 'version-has-rare-bug' : 'version-has-bug';
-    return { severity, finding: ofVersions(code, host, { program: key, version, fixed }) };
+    return {
+      severity,
+      finding: ofVersions(code, host, { program: key, version, fixed, platform: platform.name }),
+    };
   }
   if (tested.some((series) => `${version}.`.startsWith(`${series}.`))) return undefined;
   return { severity: 'note', finding: ofVersions('version-not-tested', host, { program: key, version }) };

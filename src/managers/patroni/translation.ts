@@ -4,6 +4,7 @@ import { oneLine } from '../../domain/one-line.js';
 import { MAX_PRIORITY, MEMBER_DEFAULTS } from '../../domain/operations/spec.js';
 import { MEMBER_NAME, slotOf } from '../../domain/replication/entitlement.js';
 import { MAX_STANDBYS } from '../../domain/replication/synchronous-names.js';
+import { platform } from '../../util/this-platform.js';
 
 /** Turns Patroni's configuration into pgcm's terms. A key that is in none of the tables below is listed as a loss. */
 
@@ -201,6 +202,7 @@ function obstaclesIn(
   };
   const when = (condition: boolean, text: string): readonly string[] => (condition ? [text] : []);
   const programs = textOf(postgres['bin_dir']);
+  const usual = `${platform.postgresRoot('N')}/bin`;
   const superuser = textOf(sectionOf(sectionOf(postgres['authentication'])['superuser'])['username']);
   return [
     ...when(keysOf(shared).includes('standby_cluster'), 'this is a standby cluster, which pgcm cannot run'),
@@ -230,8 +232,8 @@ function obstaclesIn(
       'the members have different ports, and pgcm needs the same on all. Change postgresql.listen and postgresql.connect_address',
     ),
     ...when(
-      programs !== '' && !/^\/usr\/lib\/postgresql\/\d+\/bin\/?$/.test(programs),
-      `postgresql.bin_dir is ${programs}, but pgcm runs the binaries of Debian's packages`,
+      programs !== '' && programs.replace(/\d+/, 'N').replace(/\/$/, '') !== usual,
+      `postgresql.bin_dir is ${programs}, but pgcm runs the binaries in ${usual}`,
     ),
     ...when(
       superuser !== '' && superuser !== 'postgres',

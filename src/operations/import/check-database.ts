@@ -10,6 +10,7 @@ import { readTable } from './confinement/statements.js';
 import { asObstacle, exposures } from './confinement/exposure.js';
 import { describeChanged } from './schema/differences.js';
 import { jobsLeftBehind } from './tables/extension-rows.js';
+import { platform } from '../../util/this-platform.js';
 
 /** The part of `pgcm import check` that concerns one database. */
 
@@ -154,7 +155,7 @@ async function lackingInCluster(
   for (const locale of new Set([datcollate, datctype]))
     if (!(await isAccepted(cluster.rows('postgres', `SELECT set_config('lc_time', $1, true)`, locale))))
       problems.push({
-        text: `the cluster lacks the locale ${locale}. Add it on every member with dpkg-reconfigure locales, and run: pgcm restart`,
+        text: `the cluster lacks the locale ${locale}. Add it on every member with ${platform.commands.addLocale}, and run: pgcm restart`,
       });
   return problems;
 }

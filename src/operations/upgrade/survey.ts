@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { NO_ARCHIVE } from '../../domain/backup/backup.js';
 import { sortVerdict, type SortPolicy } from '../../domain/checks/sort-order.js';
-import { howToUpdate, IF_APT_LACKS_POSTGRES, postgresFault } from '../../domain/checks/versions.js';
+import { howToUpdate, postgresFault } from '../../domain/checks/versions.js';
 import { describeError, hasCode } from '../../domain/errors.js';
 import type { UpgradeFindings } from '../../domain/operations/upgrade-state.js';
 import { textOf, WRITTEN_TIMELINE } from '../../adapters/postgres/client/connection.js';
@@ -21,6 +21,8 @@ import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 import { requireNoSuccessor } from '../backup/successor.js';
 import { rejectedIn } from '../../adapters/postgres/output/upgrade-errors.js';
 import { errorIn } from '../../adapters/pgbackrest/reasons.js';
+import { platform } from '../../util/this-platform.js';
+import { howToInstallPostgres } from '../../domain/platform/platforms.js';
 
 /** Finds the obstacles to an upgrade on one member. Each says what to do. */
 
@@ -88,8 +90,8 @@ async function placeObstacles(tools: Tools, version: number): Promise<readonly s
       `postgres-bin-dir names the binaries of one version. Write ${VERSION_PLACEHOLDER} instead of the version, and restart pgcm supervise`,
     !isFixed &&
       release === undefined &&
-      `PostgreSQL ${version} is not installed. Run there: apt install postgresql-${version}. ${IF_APT_LACKS_POSTGRES}`,
-    release !== undefined && (postgresFault(release) ?? false),
+      `PostgreSQL ${version} is not installed. Run there: ${howToInstallPostgres(platform, String(version))}`,
+    release !== undefined && (postgresFault(release, platform) ?? false),
     await readOuterFiles(tools.options, tools.signal).then(
       () => false as const,
       (error: unknown) => {
@@ -263,7 +265,7 @@ async function backupObstacles(tools: Tools, version: number): Promise<readonly 
         tools.signal.throwIfAborted();
         const why = errorIn(describeError(error)).slice(0, 120);
         return [
-          `pgBackRest cannot back up PostgreSQL ${version} (${why}). Install a newer pgBackRest. ${howToUpdate.pgbackrest}`,
+          `pgBackRest cannot back up PostgreSQL ${version} (${why}). Install a newer pgBackRest. ${howToUpdate('pgbackrest', platform)}`,
         ];
       },
     );

@@ -5,6 +5,7 @@ import type { Etcd } from '../../adapters/etcd/client/client.js';
 import type { InitOptions } from '../init/init-options.js';
 import { etcdBinaries, etcdOfHost, useEtcd } from './binary.js';
 import { UNIT, withEtcd } from '../programs/etcd.js';
+import { platform } from '../../util/this-platform.js';
 
 /** Which etcd a host may start beside the members that run. */
 
@@ -42,7 +43,7 @@ export async function chooseEtcdBeside(
   const why = [...new Set(binaries.map(({ version }) => etcdConflict(version, running)))].join(', and ');
   throw new PgcmError(
     'refused',
-    `cannot add ${host.name} to etcd: ${why || 'it has no etcd'}. Update the older one, by one minor version at a time. ${howToUpdate.etcd}`,
+    `cannot add ${host.name} to etcd: ${why || 'it has no etcd'}. Update the older one, by one minor version at a time. ${howToUpdate('etcd', platform)}`,
   );
 }
 

@@ -4,7 +4,7 @@ import { PAUSABLE, Pauses } from '../../adapters/postgres/archive/archive-pauses
 import { quoteText, readSettings } from '../../adapters/postgres/settings/settings.js';
 import { standbyUserOf, type ClusterSecrets } from '../certificates/cluster-secrets.js';
 import { places } from '../places.js';
-import { editAsPostgres } from '../programs/postgres-files.js';
+import { configFileOf, editAsPostgres } from '../programs/postgres-files.js';
 import { sql } from '../programs/postgres.js';
 import { configured } from '../programs/postmaster.js';
 import type { System } from '../system.js';
@@ -15,11 +15,6 @@ import { stateIn } from '../../util/files/state-reader.js';
 import { slotNames } from '../../adapters/postgres/slots/slots.js';
 import { HOST_ROLE_NAMES } from '../../adapters/postgres/roles/host-roles.js';
 import { withHostRoles } from '../../domain/cluster/host-logins.js';
-
-type Server = Pick<ClusterSecrets, 'postgres' | 'place'>;
-
-export const configFileOf = ({ place }: Server): string =>
-  place.configFile || join(place.dataDirectory, 'postgresql.conf');
 
 /**
  * Undoes pgcm's changes to the files of a stopped server, so that it starts as a primary. What the administrator has

@@ -1,8 +1,8 @@
 import { PgcmError } from '../../domain/errors.js';
 import { nameIn } from '../join/app-names.js';
 import { readSecrets, type ClusterSecrets } from '../certificates/cluster-secrets.js';
-import { SANDBOX_DROP_IN } from '../debian/folders.js';
-import { removeFiles } from '../debian/guard.js';
+import { SANDBOX_DROP_IN } from '../packaging/folders.js';
+import { removeFiles } from '../packaging/units.js';
 import { deleteState, keep, KEPT, stopBouncers, stopSupervise, turnOff } from '../leave/leave-host.js';
 import type { LeaveOptions } from '../leave/leave-options.js';
 import { wasRemoved } from '../leave/leave.js';
@@ -13,7 +13,8 @@ import type { Step } from '../steps.js';
 import { worldReadable, type System } from '../system.js';
 import { restoreBouncer } from './bouncer.js';
 import { restoreFiles, tidyDatabase } from './database.js';
-import { startWithDebian } from './debian.js';
+import { startAsPackaged } from './service.js';
+import { platform } from '../../util/this-platform.js';
 
 export interface HandBack extends LeaveOptions {
   readonly system: System;
@@ -47,7 +48,7 @@ export function handBackSteps(given: HandBack): readonly Step[] {
   const { system, secrets, note } = given;
   const data = secrets.place.dataDirectory;
   const bouncers = stopBouncers(system);
-  const isWithDebian = async (): Promise<boolean> => (await system.read(places.handingBack)) === WITH_DEBIAN;
+  const isHandedBack = async (): Promise<boolean> => (await system.read(places.handingBack)) === HANDED_BACK;
   return [
     { what: 'close the cluster to new hosts', run: () => close(given) },
     {
@@ -60,17 +61,17 @@ export function handBackSteps(given: HandBack): readonly Step[] {
     {
       what: "stop PostgreSQL, and take pgcm's settings and rules out of its configuration",
       run: async () => {
-        if (await isWithDebian()) return;
+        if (await isHandedBack()) return;
         await stopSupervise(system);
         await stopPostgres(system, data);
         await restoreFiles(system, secrets);
       },
     },
     {
-      what: "start PostgreSQL with Debian's service",
+      what: `start PostgreSQL with ${platform.postgresService}`,
       run: async () => {
-        await startWithDebian(given);
-        await system.write(places.handingBack, WITH_DEBIAN, worldReadable);
+        await startAsPackaged(given);
+        await system.write(places.handingBack, HANDED_BACK, worldReadable);
       },
     },
     { what: "drop pgcm's roles, functions and replication slots", run: () => tidyDatabase(given) },
@@ -98,8 +99,8 @@ export function handBackSteps(given: HandBack): readonly Step[] {
   ];
 }
 
-/** The content of `places.handingBack` once Debian's service runs PostgreSQL. A second run must not stop it again. */
-const WITH_DEBIAN = 'debian\n';
+/** The content of `places.handingBack` once the platform's service runs PostgreSQL. A second run must not stop it again. */
+const HANDED_BACK = `${platform.name}\n`;
 
 export const SUPERVISE_DROP_IN = '/etc/systemd/system/pgcm-supervise.service.d/native.conf';
 

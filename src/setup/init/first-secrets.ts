@@ -1,4 +1,3 @@
-import { IF_APT_LACKS_POSTGRES } from '../../domain/checks/versions.js';
 import { PgcmError } from '../../domain/errors.js';
 import {
   newSecrets,
@@ -14,6 +13,7 @@ import { firstPlace, requireSamePlace } from './first-place.js';
 import type { Existing } from '../takeover/inspect.js';
 import type { InitOptions, FromBackup } from './init-options.js';
 import { inheritanceFile } from '../../adapters/postgres/data/inheritance.js';
+import { platform } from '../../util/this-platform.js';
 
 /** The passwords and settings that an earlier `pgcm init` has stored, or new ones. */
 export async function secretsFor(
@@ -66,12 +66,12 @@ async function firstSecrets(
   const { system, externalEtcd, backup } = given;
   const postgres = existing?.postgres ?? (await installedPostgres()).find((one) => one === (wanted ?? one));
   const missing = [
-    ...(postgres === undefined ? [wanted === undefined ? 'postgresql' : `postgresql-${wanted}`] : []),
+    ...(postgres === undefined ? [platform.packages.postgres(wanted)] : []),
     ...(backup === undefined || (await system.succeeds('sh', ['-c', 'command -v pgbackrest']))
       ? []
       : ['pgbackrest']),
     ...(externalEtcd === undefined && (await installedEtcd(system)) === undefined
-      ? ['etcd-server', 'etcd-client']
+      ? [platform.packages.etcd]
       : []),
   ];
   if (postgres !== undefined && missing.length === 0) {
@@ -80,9 +80,10 @@ async function firstSecrets(
     const place = await firstPlace(given, postgres);
     return { ...((backup && inherited(backup)) ?? newSecrets(postgres, place)), place };
   }
-  const hint = postgres === undefined && wanted !== undefined ? `. ${IF_APT_LACKS_POSTGRES}` : '';
+  const hint =
+    postgres === undefined && wanted !== undefined ? `. ${platform.advice.ifPostgresIsMissing}` : '';
   throw new PgcmError(
     'refused',
-    `binaries are missing on this host. Run: apt install ${missing.join(' ')}${hint}`,
+    `binaries are missing on this host. Run: ${platform.commands.install(...missing)}${hint}`,
   );
 }

@@ -23,7 +23,7 @@ import {
 } from './join-protocol.js';
 import { hostStore, isRemovedApp, coordinationOf, type EtcdAccess } from '../programs/roster.js';
 import type { Tokens } from './tokens.js';
-import { howToUpdate, IF_APT_LACKS_POSTGRES, numberOf } from '../../domain/checks/versions.js';
+import { howToUpdate, numberOf } from '../../domain/checks/versions.js';
 import { jobInWay, jobsIn } from '../../domain/operations/jobs.js';
 import { operationKeys } from '../../adapters/etcd/stores/keys.js';
 import { SEALED } from '../../domain/operations/spec-secrets.js';
@@ -31,6 +31,8 @@ import { EtcdLoginStore } from '../../adapters/etcd/stores/hosts/login-store.js'
 import { isServed } from '../../domain/cluster/host-logins.js';
 import { tooOld } from '../../util/version.js';
 import { grantWish, setServed, type LoginOwner, type LoginWish } from '../roles/logins.js';
+import { platform } from '../../util/this-platform.js';
+import { howToInstallPostgres } from '../../domain/platform/platforms.js';
 
 export interface JoinServiceOptions extends EtcdAccess {
   readonly authority: Authority;
@@ -199,7 +201,7 @@ function requireVersions(
     const found = postgres.length === 0 ? 'no PostgreSQL server' : `PostgreSQL ${postgres.join(' and ')}`;
     throw new PgcmError(
       'refused',
-      `the cluster uses PostgreSQL ${secrets.postgres}, but ${name} has ${found}. Run on ${name}: apt install postgresql-${secrets.postgres}. ${IF_APT_LACKS_POSTGRES}`,
+      `the cluster uses PostgreSQL ${secrets.postgres}, but ${name} has ${found}. Run on ${name}: ${howToInstallPostgres(platform, secrets.postgres)}`,
     );
   }
   if (isExternalEtcd) return;
@@ -208,14 +210,14 @@ function requireVersions(
     const why = `its etcd ${etcd} is more than one version ahead of etcd ${etcdVersion} on ${hostname()}`;
     throw new PgcmError(
       'refused',
-      `${name} cannot join, because ${why}. Update etcd on the other hosts first, one version at a time. ${howToUpdate.etcd}`,
+      `${name} cannot join, because ${why}. Update etcd on the other hosts first, one version at a time. ${howToUpdate('etcd', platform)}`,
     );
   }
   if (ahead >= 0) return;
   throw new PgcmError(
     'refused',
     `${name} cannot join, because its etcd ${etcd} is older than etcd ${etcdVersion} on ${hostname()}. Update etcd on ${name}. ` +
-      `${howToUpdate.etcd}. Or create the cluster on the host with the oldest etcd (run pgcm init there)`,
+      `${howToUpdate('etcd', platform)}. Or create the cluster on the host with the oldest etcd (run pgcm init there)`,
   );
 }
 

@@ -42,6 +42,7 @@ import {
 import { appLogin, memberLogin } from '../roles/own-login.js';
 import { takeOwnRole, takeSharedLogin } from '../roles/own-role.js';
 import { asProxy } from '../roles/primary-login.js';
+import { platform } from '../../util/this-platform.js';
 
 export interface JoinOptions extends InitOptions {
   /** The existing database host that receives the join request: `pg01` in `pgcm join pg01`. */
@@ -81,7 +82,10 @@ export async function askToJoin<T extends Pick<DatabaseAnswer, 'endpoints' | 'na
 export async function requireEtcd(system: System): Promise<string> {
   const etcd = await installedEtcd(system);
   if (etcd !== undefined) return etcd;
-  throw new PgcmError('refused', 'etcd is missing on this host. Run: apt install etcd-server etcd-client');
+  throw new PgcmError(
+    'refused',
+    `etcd is missing on this host. Run: ${platform.commands.install(platform.packages.etcd)}`,
+  );
 }
 
 /**

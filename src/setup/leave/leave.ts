@@ -5,7 +5,7 @@ import { keys } from '../../adapters/etcd/stores/keys.js';
 import { isNamed, reportName } from '../join/app-names.js';
 import { forgetUsers } from '../programs/bouncer.js';
 import { readSecrets } from '../certificates/cluster-secrets.js';
-import { endGuard } from '../debian/guard.js';
+import { packagedServer } from '../packaging/local.js';
 import { killEtcd } from '../programs/etcd.js';
 import { handOverEtcd, withOtherMembers } from './leave-etcd.js';
 import { deleteState, stopBouncers, stopSupervise, turnOff } from './leave-host.js';
@@ -22,6 +22,7 @@ import { EtcdTurnStore } from '../../adapters/etcd/stores/hosts/turn-store.js';
 import { EtcdLoginStore } from '../../adapters/etcd/stores/hosts/login-store.js';
 import { closeSharedIfUnused } from '../roles/logins.js';
 import { appLogin } from '../roles/own-login.js';
+import { platform } from '../../util/this-platform.js';
 
 /** @throws PgcmError with the code `refused` if the host is the primary, or is being promoted */
 export async function requireOtherPrimary(
@@ -92,7 +93,7 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
     what: 'delete the certificate, the passwords and the configuration of this host',
     run: async () => {
       const secrets = await readSecrets(system);
-      if (secrets !== undefined) await endGuard(system, secrets);
+      if (secrets !== undefined) await packagedServer.endGuard(system, secrets);
       if ((await system.read(places.bouncerTemplate)) !== undefined) await forgetUsers(system);
       await system.removeFolders(['/etc/pgcm', places.tokens, places.proxyState]);
     },
@@ -123,7 +124,7 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
         }
         await requireOtherPrimary(
           given,
-          "Move the primary first: pgcm failover. To give the database back to Debian's service, let all other database hosts leave first",
+          `Move the primary first: pgcm failover. To give the database back to ${platform.postgresService}, let all other database hosts leave first`,
         );
         if (!isExternalEtcd) await handOverEtcd(given, system);
       },

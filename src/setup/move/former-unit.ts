@@ -3,7 +3,7 @@ import { pid as ownPid } from 'node:process';
 import { PgcmError } from '../../domain/errors.js';
 import type { FormerManager } from '../../domain/move/former-manager.js';
 import { moveTree } from '../../util/files/folders.js';
-import { removeFiles, systemdWord } from '../debian/guard.js';
+import { removeFiles, systemdWord } from '../packaging/units.js';
 import { COPY_ENDING } from '../takeover/copies.js';
 import { inParent, worldReadable, type System } from '../system.js';
 import { processesOf } from '../takeover/other-managers.js';

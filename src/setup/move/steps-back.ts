@@ -6,8 +6,9 @@ import { removeFile, removeIfEmpty } from '../../util/files/folders.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { readSecrets } from '../certificates/cluster-secrets.js';
 import { debianClusterOf } from '../debian/cluster.js';
-import { SANDBOX_DROP_IN } from '../debian/folders.js';
-import { endGuard, removeFiles } from '../debian/guard.js';
+import { SANDBOX_DROP_IN } from '../packaging/folders.js';
+import { packagedServer } from '../packaging/local.js';
+import { removeFiles } from '../packaging/units.js';
 import { restoreBouncer } from '../hand-back/bouncer.js';
 import { dropOwnRoles, restoreSettings, resumeArchiving } from '../hand-back/database.js';
 import { SUPERVISE_DROP_IN } from '../hand-back/steps.js';
@@ -206,7 +207,7 @@ function deleteFiles(given: MovingBack): Step {
     what: "delete pgcm's certificates, passwords and configuration",
     run: async () => {
       const secrets = await readSecrets(system);
-      if (secrets !== undefined) await endGuard(system, secrets);
+      if (secrets !== undefined) await packagedServer.endGuard(system, secrets);
       await removeFiles(system, [places.bouncerDropIn, SUPERVISE_DROP_IN, SANDBOX_DROP_IN]);
       const programs = statePath(places.state, 'programs');
       const spooled = await deleteState(system, cluster.dataDirectory, [programs]);

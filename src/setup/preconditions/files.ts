@@ -4,7 +4,7 @@ import { dirname, resolve } from 'node:path';
 import { describeError, hasCode } from '../../domain/errors.js';
 import { DATABASE_HOST, newKey, publicKeyOf, sign } from '../certificates/certificates.js';
 import { readAuthority } from '../certificates/identity.js';
-import { sandboxOf } from '../debian/folders.js';
+import { sandboxOf } from '../packaging/folders.js';
 import type { InitOptions } from '../init/init-options.js';
 import { places } from '../places.js';
 import { shellWord, type System } from '../system.js';

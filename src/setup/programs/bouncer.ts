@@ -31,7 +31,9 @@ import { HAS_RULES_FUNCTION } from '../../adapters/postgres/roles/rules-function
 import { withClientRules } from '../takeover/client-rules.js';
 import { keepCopy } from '../takeover/copies.js';
 import { groupReadable, UNIT_RESTART, worldReadable, type System } from '../system.js';
-import { installRestartPolicy } from '../debian/restart-policy.js';
+import { packagedServer } from '../packaging/local.js';
+import { platform } from '../../util/this-platform.js';
+import { forPlatform } from '../../domain/platform/platforms.js';
 
 const PROXY_ADVICE = 'Look at the log of pgcm proxy: journalctl --unit pgcm-proxy';
 
@@ -149,11 +151,15 @@ async function editTemplate(system: System, change: (text: string) => string): P
   await system.write(path, template.toBytes(changed), file);
 }
 
-/** Gives Debian's pgbouncer.service enough open files from its next start on, and decides how it restarts. */
+/** Gives pgbouncer.service enough open files from its next start on, and decides how it restarts. */
 export async function installDropIn(system: System): Promise<void> {
   const settings = (await readGuarded(packageFile('systemd', 'pgbouncer.conf'))).toString();
-  await system.write(places.bouncerDropIn, settings, worldReadable);
-  await installRestartPolicy(system);
+  await system.write(
+    places.bouncerDropIn,
+    forPlatform(settings, platform) + platform.pgbouncerUnitSettings,
+    worldReadable,
+  );
+  await packagedServer.guardBouncer?.(system);
   await system.run('systemctl', ['daemon-reload']);
 }
 

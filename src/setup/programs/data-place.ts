@@ -12,12 +12,13 @@ import type { Place } from '../certificates/cluster-secrets.js';
 import type { InitOptions } from '../init/init-options.js';
 import { places, ports } from '../places.js';
 import { onlyPostgres, type System } from '../system.js';
+import { platform } from '../../util/this-platform.js';
 
 /** Checks and prepares the data directory and the port of a server that pgcm creates or copies. */
 
 export const USUAL_PORT = 5432;
 
-export const usualDirectory = (postgres: string): string => `/var/lib/postgresql/${postgres}/pgcm`;
+export const usualDirectory = (postgres: string): string => `${platform.postgresHome}/${postgres}/pgcm`;
 
 const UNFIT_FOLDERS = {
   "pgcm's services cannot write to": ['/home', '/root', '/usr', '/etc', '/boot', '/dev', '/proc', '/sys'],

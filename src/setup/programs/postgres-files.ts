@@ -1,5 +1,6 @@
 import { editable } from '../../util/files/editable-text.js';
 import type { System } from '../system.js';
+import type { ClusterSecrets } from '../certificates/cluster-secrets.js';
 
 /**
  * Reads and changes files in folders that root does not own. The owner of such a folder could replace a file with a
@@ -50,3 +51,6 @@ export async function editAsPostgres(
   const options = { as: 'postgres', input, what: `writing ${path} as the user postgres` };
   await system.run('sh', ['-c', WRITE, 'sh', path, String(input.length)], options);
 }
+
+export const configFileOf = ({ place }: Pick<ClusterSecrets, 'place'>): string =>
+  place.configFile || `${place.dataDirectory}/postgresql.conf`;

@@ -33,6 +33,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { insist } from '../steps.js';
 import type { System } from '../system.js';
 import { reading } from './etcd.js';
+import { platform } from '../../util/this-platform.js';
 
 /** Puts the settings for a new database host into the spec, before its PostgreSQL first starts. */
 
@@ -61,7 +62,7 @@ export async function sizeOfService(system: System, dataDirectory: string): Prom
 }
 
 export function hasStatistics(system: System, version: string): Promise<boolean> {
-  return system.exists(`/usr/lib/postgresql/${version}/lib/${STATISTICS_LIBRARY}.so`);
+  return system.exists(`${platform.postgresRoot(version)}/lib/${STATISTICS_LIBRARY}.so`);
 }
 
 function firstSettings(host: SizedHost): Values {

@@ -12,8 +12,8 @@ import {
   type Place,
 } from '../certificates/cluster-secrets.js';
 import { grantReservedSlots, withConnectionSlots } from '../init/connection-slots.js';
-import { guardFromDebian } from '../debian/guard.js';
-import { prepareFolders } from '../debian/folders.js';
+import { packagedServer } from '../packaging/local.js';
+import { prepareFolders } from '../packaging/folders.js';
 import type { FromBackup } from '../init/init-options.js';
 import { installedPostgres } from '../host.js';
 import { places } from '../places.js';
@@ -23,6 +23,7 @@ import { CREATE_RULES_FUNCTION } from '../../adapters/postgres/roles/rules-funct
 import { worldReadable, onlyPostgres, shellWord, type System } from '../system.js';
 import { serverEffort } from './postmaster.js';
 import { adviceForKept } from '../../domain/replication/lost-wal.js';
+import { platform } from '../../util/this-platform.js';
 
 const UNIT = 'pgcm-supervise';
 const SEE_LOG_ADVICE = `Check the service log: journalctl --unit ${UNIT}`;
@@ -41,7 +42,7 @@ export async function createDatabase(
   // With an empty data directory, `pgcm create` would take the newest server.
   const [newest] = await installedPostgres();
   const isOlder = backup === undefined && takeover === undefined && postgres !== newest;
-  const programs = isOlder ? ['--postgres-bin-dir', `/usr/lib/postgresql/${postgres}/bin`] : [];
+  const programs = isOlder ? ['--postgres-bin-dir', `${platform.postgresRoot(postgres)}/bin`] : [];
   await system.write(password, `${passwords.standby}\n`, onlyPostgres);
   if (backup !== undefined) await system.write(kit, backup.kit, onlyPostgres);
   try {
@@ -69,7 +70,7 @@ export async function startSupervise(system: System): Promise<void> {
   const secrets = await readSecrets(system);
   if (secrets !== undefined) {
     await prepareFolders(system, secrets.place);
-    await guardFromDebian(system, secrets);
+    await packagedServer.guard(system, secrets);
   }
   if (hasChanged) await system.run('systemctl', ['daemon-reload']);
   await system.enable(UNIT);

@@ -7,6 +7,7 @@ import type { System } from '../system.js';
 import type { Gauge } from '../../util/time/advancing.js';
 import { effortOf } from '../../util/effort.js';
 import { workersOf } from '../../adapters/postgres/client/disk-work.js';
+import { platform } from '../../util/this-platform.js';
 
 export interface Postmaster {
   readonly pid: number;
@@ -27,7 +28,7 @@ export async function runningIn(system: Pick<System, 'read'>, data: string): Pro
 }
 
 export const programOf = (version: string, name: string): string =>
-  `/usr/lib/postgresql/${version}/bin/${name}`;
+  `${platform.postgresRoot(version)}/bin/${name}`;
 
 /** The value of a setting in the configuration files. */
 export function configured(

@@ -16,6 +16,8 @@ import { SITE_RULES } from '../../adapters/postgres/roles/rules-function.js';
 import { privilegedNotes } from '../roles/left-out.js';
 import { itemsOf, type Existing } from './inspect.js';
 import { shutOutNames } from './reserved-names.js';
+import { platform } from '../../util/this-platform.js';
+import { programOf } from '../programs/postmaster.js';
 
 /** `false` stands for a caveat that does not apply. */
 type Caveats = readonly (string | false)[];
@@ -109,7 +111,7 @@ const HARMLESS_OPTIONS =
   /^(config_file|hba_file|ident_file|data_directory|external_pid_file|max_stack_depth)$/;
 
 function restarts({ settings, commandLine, files, place, postgres }: Existing): Caveats {
-  const restart = `runuser -u postgres -- /usr/lib/postgresql/${postgres}/bin/pg_ctl stop -D ${shellWord(place.dataDirectory)}`;
+  const restart = `runuser -u postgres -- ${programOf(postgres, 'pg_ctl')} stop -D ${shellWord(place.dataDirectory)}`;
   const alter = (name: string, value: string): string =>
     `${psqlCommand(place)} -c 'ALTER SYSTEM SET ${name} = ${value}'`;
   // Each standby needs a slot and a sender, and one more of each while it copies the data.
@@ -140,7 +142,7 @@ async function foreignService(system: System, { pid }: Existing): Promise<readon
   const unit = /\/system\.slice\/(?:.*\/)?([^/\n]*(?:postgres|pgsql)[^/\n]*\.service)$/m.exec(
     (await system.read(`/proc/${pid}/cgroup`)) ?? '',
   )?.[1];
-  if (unit === undefined || unit.startsWith('postgresql@')) return [];
+  if (unit === undefined || platform.isPostgresUnit(unit)) return [];
   return [
     `${unit} has started this server, but only pgcm may start it from now on. Do not stop that unit, and run: systemctl disable ${shellWord(unit)}`,
   ];

@@ -4,6 +4,7 @@ import { readAuthority } from '../certificates/identity.js';
 import { places } from '../places.js';
 import type { System } from '../system.js';
 import type { Existing } from './inspect.js';
+import { platform } from '../../util/this-platform.js';
 
 /**
  * - `none`: TLS is off.
@@ -25,7 +26,7 @@ export async function certificateOf(
   const file = certificateFile(existing);
   if (existing.settings['ssl'] !== 'on') return 'none';
   if (file === places.postgresCert) return 'cluster';
-  if (file === '/etc/ssl/certs/ssl-cert-snakeoil.pem') return 'placeholder';
+  if (file === platform.placeholderCertificate) return 'placeholder';
   const authority = await readAuthority(system);
   if (authority === undefined) return 'foreign';
   const trust = ['-CAfile', '/dev/stdin', '-no-CApath', '-no-CAstore', '-untrusted', file];

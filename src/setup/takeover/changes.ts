@@ -1,6 +1,6 @@
 import { ENFORCED_SETTINGS } from '../../adapters/postgres/settings/settings.js';
-import { debianClusterOf } from '../debian/cluster.js';
-import { guardFiles } from '../debian/guard.js';
+import { packagedServer } from '../packaging/local.js';
+import type { HostChange } from '../packaging/packaged-server.js';
 import { extraEndpoints, pooledEndpoint } from '../programs/endpoints.js';
 import { places, ports } from '../places.js';
 import type { System } from '../system.js';
@@ -11,26 +11,23 @@ import type { Examined } from './obstacles.js';
 import { INCLUDE_LINE, ownRules } from './own-lines.js';
 import { OVERRIDDEN } from './own-settings.js';
 
-/** A file or a part of the host, and what happens to it. */
-type Change = readonly [subject: string, ...details: readonly string[]];
-
 /** Lists every change that the takeover makes. @param first the changes that the caller makes before it */
 export async function describeChanges(
   system: System,
   given: Examined,
   hasOwnEtcd: boolean,
-  first: readonly Change[] = [],
+  first: readonly HostChange[] = [],
 ): Promise<string> {
   const { existing } = given;
   const { files, takeover } = existing;
-  const changes: readonly Change[] = [
+  const changes: readonly HostChange[] = [
     ...first,
     [files.config, `add at the end: ${INCLUDE_LINE}`],
     [files.hba, "add at the top, for pgcm's own roles:", ...ownRules(takeover).map((rule) => `  ${rule}`)],
     [files.auto, ...settingChanges(existing)],
     ['TLS', certificateChange(given)],
     ...(existing.isStandby ? [] : [['The database', ...databaseChanges(existing)] as const]),
-    ...debianChanges(existing),
+    ...(await packagedServer.changes(system, existing)),
     ['PgBouncer', ...(await bouncerChanges(system))],
     ['This host', ...hostChanges(hasOwnEtcd)],
   ];
@@ -92,29 +89,6 @@ function databaseChanges({ takeover: { standbyUser, createsApp, sharesRole } }: 
     'let these roles connect to the database postgres, and grant them what they need of pg_catalog there if PUBLIC lacks it',
     ...(createsApp ? ['create the role app, and the empty database app'] : []),
   ];
-}
-
-function debianChanges(existing: Existing): readonly Change[] {
-  const cluster = debianClusterOf(existing.place);
-  const tools: Change = [
-    "Debian's tools",
-    'make systemctl refuse to stop or restart postgresql. `systemctl reload postgresql` still works, but pg_ctlcluster does not',
-    ...(cluster === undefined
-      ? []
-      : [`take the running server out of ${cluster.unit}, so that a package upgrade does not stop it`]),
-    `mark postgresql-${existing.postgres} as manually installed, so that apt autoremove keeps it`,
-    ...guardFiles(cluster).map((file) => `create ${file}`),
-  ];
-  return cluster === undefined
-    ? [tools]
-    : [
-        [cluster.startFile, 'set "disabled", so that only pgcm starts PostgreSQL'],
-        [
-          `${cluster.folder}/conf.d`,
-          'let the group postgres read this directory, so that new hosts get its files',
-        ],
-        tools,
-      ];
 }
 
 async function bouncerChanges(system: System): Promise<readonly string[]> {

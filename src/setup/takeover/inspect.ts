@@ -11,6 +11,7 @@ import { psqlCommand, sql } from '../programs/postgres.js';
 import { runningIn, type Postmaster } from '../programs/postmaster.js';
 import type { System } from '../system.js';
 import { settingsToRestore } from './own-settings.js';
+import { platform } from '../../util/this-platform.js';
 
 const OLDEST_VERSION = 14;
 const USUAL_SOCKETS = ['/var/run/postgresql', '/run/postgresql'];
@@ -86,12 +87,14 @@ export async function findExisting(system: System, path: string): Promise<Existi
   const postgres = (await system.read(join(data, 'PG_VERSION')))?.trim() ?? '';
   if (!(Number(postgres) >= OLDEST_VERSION)) {
     throw refusal(
-      `${data} has the data of PostgreSQL ${postgres}, but pgcm needs ${OLDEST_VERSION} or later. Upgrade it first, for example with: apt install postgresql && pg_upgradecluster ${postgres} main`,
+      `${data} has the data of PostgreSQL ${postgres}, but pgcm needs ${OLDEST_VERSION} or later. Upgrade it first, for example with: ${platform.commands.upgradeOldServer(postgres)}`,
     );
   }
   const running = await runningIn(system, data);
   if (running === undefined) {
-    throw refusal(`PostgreSQL is not running in ${data}. Start it, for example: systemctl start postgresql`);
+    throw refusal(
+      `PostgreSQL is not running in ${data}. Start it, for example: ${platform.commands.startPostgres(postgres)}`,
+    );
   }
   const found = await ask(system, running);
   const { config_file: config = '', hba_file: hba = '' } = found.settings;
@@ -112,7 +115,7 @@ async function dataDirectoryAt(system: System, path: string): Promise<string> {
     stat(join(path, name)).then((found) => found.isFile(), () => false); // oxfmt-ignore
   if (!(await isFile('PG_VERSION')) || !(await isFile('global/pg_control'))) {
     throw refusal(
-      `${path} on ${hostname()} is not a data directory of PostgreSQL. To list those of Debian, run: pg_lsclusters`,
+      `${path} on ${hostname()} is not a data directory of PostgreSQL. To list those of this host, run: ${platform.commands.listServers}`,
     );
   }
   const data = await realpath(path);

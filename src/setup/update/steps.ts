@@ -3,7 +3,7 @@ import { hostname } from 'node:os';
 import { ConsoleClient, type ConsoleRow } from '../../adapters/pgbouncer/console-connection.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { installDropIn, startEndpoint } from '../programs/bouncer.js';
-import { guardStep } from '../debian/update.js';
+import { guardStep } from '../packaging/update.js';
 import { pooledEndpoint } from '../programs/endpoints.js';
 import { insist, type Step } from '../steps.js';
 import type { System } from '../system.js';

@@ -10,6 +10,7 @@ import { shellWord, worldReadable, type System } from '../system.js';
 import { giveUpVip, VIP_UNIT, vipPlaces } from '../programs/virtual-address.js';
 import { checkScript, KEEPALIVED, keepalivedConfig, unitSettings, type VipPlan } from './keepalived.js';
 import { assignments, placeFor } from './network.js';
+import { platform } from '../../util/this-platform.js';
 
 export interface Follower {
   readonly system: Pick<System, 'run' | 'succeeds' | 'read' | 'write' | 'enable'>;
@@ -55,7 +56,7 @@ export async function followVip(given: Follower): Promise<void> {
 /** @throws PgcmError `refused` */
 export async function requireKeepalived(system: Pick<System, 'succeeds'>, { name }: Host): Promise<void> {
   if (await system.succeeds('test', ['-x', KEEPALIVED])) return;
-  const advice = `Run on ${name}: apt install keepalived`;
+  const advice = `Run on ${name}: ${platform.commands.install('keepalived')}`;
   throw new PgcmError('refused', `a virtual address needs keepalived, which is not installed. ${advice}`);
 }
 

@@ -1,9 +1,10 @@
 import { readFile } from 'node:fs/promises';
 import { env } from 'node:process';
 import { createSecureContext, rootCertificates, type SecureContext } from 'node:tls';
+import { platform } from '../this-platform.js';
 
 /** The file with the CAs that this host trusts. Node.js itself trusts only a built-in list. */
-export const systemBundle = (): string => env['SSL_CERT_FILE'] ?? '/etc/ssl/certs/ca-certificates.crt';
+export const systemBundle = (): string => env['SSL_CERT_FILE'] ?? platform.caBundle;
 
 /** A context takes megabytes outside the heap, so it is built again only if a file has changed. */
 let last: { readonly bundles: string; readonly context: SecureContext } | undefined;

@@ -9,6 +9,7 @@ import { execOk } from '../../../util/exec.js';
 import { parsePosition } from '../../../domain/replication/wal-position.js';
 import { VERSION_PLACEHOLDER } from '../process/programs.js';
 import type { ServerOptions } from '../options.js';
+import { usualBinDirs } from '../../../domain/platform/platforms.js';
 
 export interface ControlFileOptions {
   /**
@@ -51,12 +52,6 @@ export interface DataControlFile extends ControlFile {
 
 /** Whether the server runs as a primary, or has crashed as one. */
 export const isInProduction = ({ state }: ControlFile): boolean => state === 'in production';
-
-/** The location of pg_controldata in the Debian packages and in the PGDG RPMs. */
-const FOLDERS = (version: string): readonly string[] => [
-  `/usr/lib/postgresql/${version}/bin`,
-  `/usr/pgsql-${version}/bin`,
-];
 
 /**
  * Reads the control file of a data directory, even if the server is not running.
@@ -101,7 +96,7 @@ async function programOf(dataDirectory: string, binDir: string): Promise<string>
   if (binDir !== '' && !binDir.includes(VERSION_PLACEHOLDER)) return join(binDir, 'pg_controldata');
   const version = await versionOf(dataDirectory);
   if (binDir !== '') return join(binDir.replaceAll(VERSION_PLACEHOLDER, version), 'pg_controldata');
-  for (const folder of FOLDERS(version)) {
+  for (const folder of usualBinDirs(version)) {
     const program = join(folder, 'pg_controldata');
     if (await access(program).then(() => true).catch(() => false)) return program; // oxfmt-ignore
   }

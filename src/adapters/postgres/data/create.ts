@@ -101,6 +101,8 @@ max_replication_slots = 16
 # While a member is down, the other members keep WAL for it. This limit stops that WAL from filling their disks.
 # If the member comes back and needs WAL that has been removed, pgcm rebuilds the member from a new base backup.
 max_slot_wal_keep_size = 16GB
+# pgcm reads and rotates one log file. Some packages would write others into the data directory.
+logging_collector = off
 # A client's lines name its role, its database and its application.
 log_line_prefix = '${LOG_LINE_PREFIX}'
 # pg_rewind needs some older WAL.

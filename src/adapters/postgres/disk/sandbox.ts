@@ -7,6 +7,7 @@ import { isWithin } from '../../../util/files/folders.js';
 import type { ServerOptions } from '../options.js';
 import { exists, PLACE_NAME, resolved, LOST_AND_FOUND } from './layout.js';
 import { preciousFolders } from './side-folders.js';
+import { platform } from '../../../util/this-platform.js';
 
 /**
  * A server on a copy runs as the same user as the live one, and follows every path in its WAL, links and settings. So it
@@ -35,7 +36,7 @@ export async function whyNoSandbox(signal: AbortSignal): Promise<string | undefi
   const { status, stderr } = await exec('env', args, { signal, timeout: PROBE_LIMIT, what: 'bwrap' });
   if (status === 0) return undefined;
   return status === 127
-    ? 'bubblewrap is not installed. Run there: apt install bubblewrap'
+    ? `bubblewrap is not installed. Run there: ${platform.commands.install('bubblewrap')}`
     : `bubblewrap fails (${stderr.trim().slice(0, 70)}). See "The sandbox" in docs/backups.md`;
 }
 

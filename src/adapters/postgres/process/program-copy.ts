@@ -9,21 +9,23 @@ import { ifExists } from '../../../util/files/if-exists.js';
 import { until } from '../../../util/time/until.js';
 import { exists } from '../disk/layout.js';
 import { statePath } from '../../../util/files/state-paths.js';
+import { platform } from '../../../util/this-platform.js';
 
 /**
  * Each new connection loads libraries such as plpgsql.so from disk, and those of a later minor version do not fit the
  * running program. So PostgreSQL runs from a copy of its package's files, which changes only while it is stopped.
- * PostgreSQL looks for `lib` beside `bin`, and finds Debian's other folders in their usual places.
+ * PostgreSQL looks for `lib` beside `bin`, and also for `share` if its package has it there.
  */
 
 const PROGRAM = 'bin/postgres';
 /** In the copy, this link leads to the original. */
 const ORIGINAL = 'package';
+const SHARE = 'share';
 
 const COPY_LIMIT: Milliseconds = 120_000;
-/** dpkg replaces one file after the other. An interrupted dpkg never ends. */
+/** A package manager replaces one file after the other. One that was interrupted never ends. */
 const UNPACK_LIMIT: Milliseconds = 10_000;
-const UNPACKING = /\.dpkg-(new|tmp)$/;
+const UNPACKING = platform.unpacking;
 const FILES_IN_ONE_CALL = 2_000;
 
 export interface ProgramCopy {
@@ -32,11 +34,12 @@ export interface ProgramCopy {
   readonly folder: string;
 }
 
-/** Undefined unless the program is installed in Debian's layout. In others, `lib` can hold much more than PostgreSQL. */
+/** Undefined unless the program is installed in the layout of a package. In others, `lib` can hold much more than PostgreSQL. */
 export async function copyFor(program: string, stateDirectory: string): Promise<ProgramCopy | undefined> {
   const original = dirname(dirname(program));
-  if (!(await exists(join(original, 'lib/plpgsql.so'))) || (await exists(join(original, 'share'))))
-    return undefined;
+  const isPackaged = original === platform.postgresRoot(/\d+$/.exec(original)?.[0] ?? '');
+  if (!(await exists(join(original, 'lib/plpgsql.so')))) return undefined;
+  if (!(isPackaged && platform.hasShareBesideBin) && (await exists(join(original, SHARE)))) return undefined;
   const state = (await ifExists(realpath(stateDirectory))) ?? stateDirectory;
   return { original, folder: join(statePath(state, 'programs'), basename(original)) };
 }
@@ -54,7 +57,9 @@ type Listing = ReadonlyMap<string, string>;
 async function listing(root: string, isOriginal: boolean): Promise<Listing> {
   const names = (await ifExists(readdir(join(root, 'lib'), { recursive: true }))) ?? [];
   const found = new Map<string, string>();
-  for (const name of [PROGRAM, `${PROGRAM}.dpkg-new`, ...names.map((one) => `lib/${one}`)]) {
+  const tools = (await ifExists(readdir(join(root, 'bin')))) ?? [];
+  const next = tools.filter((one) => UNPACKING.test(one)).map((one) => `bin/${one}`);
+  for (const name of [PROGRAM, ...next, ...names.map((one) => `lib/${one}`)]) {
     const file = statSync(join(root, name), { throwIfNoEntry: false });
     if (file?.isFile() !== true) continue;
     const time = isOriginal && name === PROGRAM ? installedAt(file) : Math.floor(file.mtimeMs / 1_000);
@@ -134,6 +139,8 @@ export async function makeCopy(copy: ProgramCopy, signal: AbortSignal): Promise<
     throw new PgcmError('unavailable', `${original} keeps changing, or an update of it was interrupted`);
   await removeFile(join(folder, ORIGINAL));
   await symlink(original, join(folder, ORIGINAL));
+  await removeFile(join(folder, SHARE));
+  if (await exists(join(original, SHARE))) await symlink(join(ORIGINAL, SHARE), join(folder, SHARE));
   await linkTools(copy);
   await execOk(programIn(copy), ['--version'], { signal, timeout: COPY_LIMIT });
 }

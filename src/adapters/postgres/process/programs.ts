@@ -6,9 +6,7 @@ import type { ServerOptions } from '../options.js';
 import { KILL_LIMIT, killProcesses, DATA_DIRECTORY_VARIABLE } from './processes.js';
 import { fileCache } from '../../../util/files/file-cache.js';
 import { succeeds } from '../../../util/outcomes.js';
-
-/** Where each major version of PostgreSQL is installed on Debian and on Red Hat (PGDG packages). */
-const INSTALL_LOCATIONS = ['/usr/lib/postgresql/%v/bin', '/usr/pgsql-%v/bin'];
+import { usualBinDirs } from '../../../domain/platform/platforms.js';
 
 /** In postgres-bin-dir, this stands for the major version. */
 export const VERSION_PLACEHOLDER = '%v';
@@ -26,7 +24,7 @@ export async function programOf(
   if (binDir !== '' && !binDir.includes(VERSION_PLACEHOLDER)) return join(binDir, name);
   const version =
     wanted?.toString() ?? (await fileCache.read(join(dataDirectory, 'PG_VERSION')).then(String, () => ''));
-  const installed = await installedVersions(binDir === '' ? INSTALL_LOCATIONS : [binDir]);
+  const installed = await installedVersions(binDir === '' ? usualBinDirs(VERSION_PLACEHOLDER) : [binDir]);
   const found =
     version === '' ? installed[0] : installed.find((one) => one.version === Number.parseInt(version, 10));
   if (found !== undefined) return join(found.folder, name);
@@ -54,8 +52,8 @@ interface Installed {
   readonly folder: string;
 }
 
-/** The newest version comes first. */
-async function installedVersions(places: readonly string[]): Promise<readonly Installed[]> {
+/** The newest version comes first. A folder alone does not count, because the packages of the client create it too. */
+export async function installedVersions(places: readonly string[]): Promise<readonly Installed[]> {
   const found: Installed[] = [];
   for (const place of places) {
     const above = place.slice(0, place.lastIndexOf('/', place.indexOf(VERSION_PLACEHOLDER)) + 1);

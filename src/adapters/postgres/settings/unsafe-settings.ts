@@ -1,5 +1,6 @@
 import { postgresFault } from '../../../domain/checks/versions.js';
 import type { Session } from '../client/connection.js';
+import { platform } from '../../../util/this-platform.js';
 
 const QUERY = `
   SELECT concat_ws(' ', 'database ' || datname, 'role ' || rolname, 'has ' || setting) AS found
@@ -23,6 +24,6 @@ export async function unsafeSettings(connection: Session): Promise<readonly stri
   const settings = (await connection.query(QUERY)).map(({ found }) => String(found));
   const [row] = await connection.query(`SELECT current_setting('server_version_num') AS version`);
   const version = Number(row?.['version']);
-  const fault = postgresFault(`${Math.floor(version / 10_000)}.${version % 10_000}`);
+  const fault = postgresFault(`${Math.floor(version / 10_000)}.${version % 10_000}`, platform);
   return fault === undefined ? settings : [...settings, fault];
 }

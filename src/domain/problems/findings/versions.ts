@@ -1,5 +1,7 @@
 import { findings } from '../catalogue.js';
 import type { Words } from '../word.js';
+import type { Platform, PlatformName } from '../../platform/platform.js';
+import { platforms } from '../../platform/platforms.js';
 
 /**
  * How the setup treats a bad version. `refused in a new cluster` is only a warning for a cluster that exists, because
@@ -17,7 +19,7 @@ export interface BadVersions {
   readonly postgres?: string;
   readonly severity: VersionSeverity;
   /** Replaces the sentence in `howToUpdate`. */
-  readonly update?: string;
+  readonly update?: (platform: Platform) => string;
 }
 
 export interface ProgramRow {
@@ -50,7 +52,7 @@ const skipsStandby = (major: number, minor: number): BadVersions => ({
   fixed: `${major}.${minor}`,
   severity: 'refused',
   why: 'has a bug that can lose commits just after a start',
-  update: `Run: apt update && apt install postgresql-${major}`,
+  update: ({ commands }) => `Run: ${commands.updatePostgres(String(major))}`,
 });
 
 /** GHSA-q8m4-xhhv-38mg, GHSA-rfx7-8w68-q57q and GHSA-x35m-3gp4-4fh5. Debian 12 and 13 have patched none of them. */
@@ -66,7 +68,8 @@ const watchesTooMuch = (from: string, fixed: string): BadVersions => ({
   fixed,
   severity: 'note',
   why: 'lets an application host watch the keys with the encrypted secrets',
-  update: `pgcm's package has it once Debian unstable does. Or install etcd's own release as /usr/local/bin/etcd. ${SWITCH_ETCD}`,
+  update: () =>
+    `pgcm's package has it once Debian unstable does. Or install etcd's own release as /usr/local/bin/etcd. ${SWITCH_ETCD}`,
 });
 
 /** For the setup, `pgcm status` and docs/install.md. test/acceptance/newest.test.ts tries the newest of each. */
@@ -123,31 +126,24 @@ export const versionTable: Readonly<Record<ProgramKey, ProgramRow>> = {
   },
 };
 
-/** The package postgresql-common has this script, which adds the PostgreSQL project's apt repository. */
-const ADD_REPOSITORY = '/usr/share/postgresql-common/pgdg/apt.postgresql.org.sh';
-
-/** Follows the advice to install a certain major version. Each release of Debian or Ubuntu has only one. */
-export const IF_APT_LACKS_POSTGRES = `If apt does not find that version, first run: ${ADD_REPOSITORY}`;
-
-/** For each program, a sentence with the command that gets a later version than the host's distribution has. */
-export const howToUpdate: Readonly<Record<ProgramKey, string>> = {
-  postgres: `Run: ${ADD_REPOSITORY} && apt install postgresql`,
-  pgbouncer:
-    'Copy dist/pgbouncer-newest_*.deb from `npm run package` to the host as pgbouncer.deb, and run: ' +
-    'apt install pgbouncer --with-source ./pgbouncer.deb -o Dpkg::Options::=--force-confold. ' +
-    `On Debian 12 or Ubuntu 22.04, first run: ${ADD_REPOSITORY}`,
-  etcd: `Build pgcm's package with access to a Debian mirror, so that it contains etcd, and run: apt install ./pgcm.deb. ${SWITCH_ETCD}`,
-  pgbackrest: `Run: ${ADD_REPOSITORY} && apt install pgbackrest`,
-};
+/** A sentence with the command that gets a later version than the host's distribution has. */
+export const howToUpdate = (program: ProgramKey, { advice }: Platform): string =>
+  program === 'etcd' ? `${advice.update.etcd}. ${SWITCH_ETCD}` : advice.update[program];
 
 type Installed = { program: ProgramKey; version: string };
 
-function knownBug({ program, version, fixed }: Installed & { fixed: string }): Words {
+function knownBug({
+  program,
+  version,
+  fixed,
+  platform,
+}: Installed & { fixed: string; platform: PlatformName }): Words {
   const { name, bad } = versionTable[program];
-  const { why, severity, update = howToUpdate[program] } = bad.find((one) => one.fixed === fixed) ?? {};
+  const { why, severity, update } = bad.find((one) => one.fixed === fixed) ?? {};
+  const how = update?.(platforms[platform]) ?? howToUpdate(program, platforms[platform]);
   const mayRemove = program === 'pgbackrest' && severity !== 'note';
   const orElse = mayRemove ? '. Or remove it if pgcm is to make no backups' : '';
-  return [`${name} ${version} ${why}`, `install ${name} ${fixed} or later. ${update}${orElse}`];
+  return [`${name} ${version} ${why}`, `install ${name} ${fixed} or later. ${how}${orElse}`];
 }
 
 // prettier-ignore

@@ -2,7 +2,7 @@ import { realpath } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { Place } from '../certificates/cluster-secrets.js';
 import { worldReadable, type System } from '../system.js';
-import { systemdWord } from './guard.js';
+import { systemdWord } from './units.js';
 
 const TMPFILES = '/etc/tmpfiles.d/pgcm-postgresql.conf';
 export const SANDBOX_DROP_IN = '/etc/systemd/system/pgcm-supervise.service.d/places.conf';

@@ -1,18 +1,13 @@
 import { basename, dirname } from 'node:path';
 import { quoteSetting } from '../../adapters/postgres/settings/settings.js';
 import type { ClusterSecrets } from '../certificates/cluster-secrets.js';
-import { debianCluster, debianClusterOf, type DebianCluster } from '../debian/cluster.js';
-import { endGuard } from '../debian/guard.js';
-import { editAsPostgres } from '../programs/postgres-files.js';
-import { sql } from '../programs/postgres.js';
-import { configured, serverEffort } from '../programs/postmaster.js';
-import { insist } from '../steps.js';
+import { debianCluster, debianClusterOf, type DebianCluster } from './cluster.js';
+import { endGuard } from './guard.js';
+import { configFileOf, editAsPostgres } from '../programs/postgres-files.js';
+import { configured } from '../programs/postmaster.js';
 import type { System } from '../system.js';
-import { configFileOf, type Tidying } from './database.js';
 
-/** Lets Debian's service run the server, now and at every boot. */
-export async function startWithDebian(given: Tidying & { readonly signal: AbortSignal }): Promise<void> {
-  const { system, secrets, note, signal } = given;
+export async function registerWithDebian(system: System, secrets: ClusterSecrets): Promise<DebianCluster> {
   const cluster = debianClusterOf(secrets.place) ?? (await register(system, secrets));
   if ((await system.read(cluster.startFile)) !== undefined) {
     await editAsPostgres(system, cluster.startFile, (text) => text.replace(/^([ \t]*)disabled\b/m, '$1auto'));
@@ -20,18 +15,7 @@ export async function startWithDebian(given: Tidying & { readonly signal: AbortS
   await endGuard(system, secrets);
   // Debian protects the packages of the servers that it knows from apt autoremove.
   await system.run('/usr/share/postgresql-common/pg_updateaptconfig', []);
-  const advancing = { gauge: serverEffort(system, secrets.place.dataDirectory) };
-  await system.run('systemctl', ['start', cluster.unit], { timeout: { advancing } });
-  const isWritable = async (): Promise<boolean> =>
-    (await sql(system, secrets.place, 'SELECT pg_is_in_recovery()')) === 'f';
-  const advice = `To see why, run: journalctl --unit ${cluster.unit}. Then run pgcm leave again`;
-  await insist(`starting PostgreSQL with ${cluster.unit}`, advancing, isWritable, advice, signal);
-  note(
-    `${cluster.unit} runs the database now, and starts it at boot. Its configuration is in ${cluster.folder}.`,
-  );
-  note(
-    `Clients must connect to the port ${secrets.place.port}. The server no longer has a certificate of the cluster's CA.`,
-  );
+  return cluster;
 }
 
 const SNAKEOIL = {

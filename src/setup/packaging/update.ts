@@ -4,15 +4,15 @@ import { configured } from '../programs/postmaster.js';
 import type { Step } from '../steps.js';
 import type { System } from '../system.js';
 import { hasOpenRule, OPEN_RULE } from '../takeover/own-lines.js';
-import { guardFromDebian } from './guard.js';
+import { packagedServer } from './local.js';
 
 /** The part of `pgcm update-setup` for the PostgreSQL of a database host that an earlier release has set up. */
 export const guardStep = (system: System, note: (text: string) => void): Step => ({
-  what: "keep Debian's service and apt from stopping or removing PostgreSQL",
+  what: 'keep the services and packages of the system from stopping or removing PostgreSQL',
   run: async () => {
     const secrets = await readSecrets(system);
     if (secrets === undefined) return;
-    await guardFromDebian(system, secrets);
+    await packagedServer.guard(system, secrets);
     // A host that has not copied the data yet has no such file.
     const file = await configured(system, secrets, 'hba_file').catch(() => undefined);
     if (file === undefined || !hasOpenRule((await system.read(file)) ?? '')) return;

@@ -37,7 +37,7 @@ cannot pool prepared statements. And dist/pgbouncer-newest_ARCH.deb: Debian unst
 PgBouncer is refused. These need apt and a Debian mirror, but no compiler and no root. If one fails, the
 command says why, and its exit status is still 0.
 
-  --arch ARCH     the architecture of the hosts (default: that of this machine). Any other one gets no PgBouncer
+  --arch ARCH     the architecture of the hosts (default: that of this machine)
   --local-node    use the Node.js that runs this command, and download none
   --supported-node
                   fail unless the package gets a Node.js with security support, and etcd. The default is a warning
@@ -145,10 +145,7 @@ async function buildPgcm({ architecture, isLocal, mustBeSupported, repository, w
 }
 
 function buildPgbouncer(variant, architecture) {
-  if (architecture !== ownArchitecture) {
-    throw new Problem(`${variant.title} on ${architecture} can be built only on such a machine.`);
-  }
-  const deb = providePgbouncer(variant, { looksForUpdate: true });
+  const deb = providePgbouncer(variant, { looksForUpdate: true, architecture });
   say(`PgBouncer ${run('dpkg-deb', ['--field', deb, 'Version']).trim()} is in ${deb}`);
   return deb;
 }

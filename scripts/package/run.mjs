@@ -3,8 +3,6 @@ import { Problem } from '../lib/problem.mjs';
 
 /** How to install programs that a Debian machine might lack. */
 const installation = {
-  'aarch64-linux-gnu-strip': 'apt install binutils-aarch64-linux-gnu',
-  'x86_64-linux-gnu-strip': 'apt install binutils-x86-64-linux-gnu',
   'apt-get': 'build on Debian or Ubuntu',
   gpg: 'apt install gnupg',
   readelf: 'apt install binutils',

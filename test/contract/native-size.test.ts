@@ -3,7 +3,7 @@ import { after, before, describe, it } from 'node:test';
 import { topology } from '../../src/adapters/etcd/stores/cluster/topology-store.js';
 import { keys } from '../../src/adapters/etcd/stores/keys.js';
 import { silentLog } from '../../src/domain/log.js';
-import { sharedBuffersFor } from '../../src/domain/operations/sizing.js';
+import { settingsFor, sharedBuffersFor } from '../../src/domain/operations/sizing.js';
 import { nextHealth } from '../../src/domain/replication/replica-health.js';
 import { fitSettings, storeFirstSettings } from '../../src/setup/programs/postgres-size.js';
 import { usableMemory } from '../../src/util/memory.js';
@@ -109,5 +109,15 @@ describe('a cluster that fits its hosts', () => {
     await cluster.isComplete();
     assert.equal(await standby.ask('SHOW shared_buffers'), sharedBuffersFor(await usableMemory()));
     assert.match(await status(standby), /shared_buffers was too large/);
+  });
+
+  it('so does a member with the settings for twice its memory', async () => {
+    const memory = await usableMemory();
+    const chosen = settingsFor({ ...host('pg02', 0).size, memory: 2 * memory });
+    for (const name of ['shared_buffers', 'effective_cache_size'])
+      await standby.ask(`ALTER SYSTEM SET ${name} = '${chosen[name]}'`);
+    await pgcm(0, 'restart', 'pg02', '--force');
+    await cluster.isComplete();
+    assert.equal(await standby.ask('SHOW shared_buffers'), sharedBuffersFor(memory));
   });
 });

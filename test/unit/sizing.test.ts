@@ -3,7 +3,13 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir, totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
 import { it } from 'node:test';
-import { bytesIn, loweredFor, settingsFor, tuned } from '../../src/domain/operations/sizing.js';
+import {
+  bytesIn,
+  exceedsMemory,
+  loweredFor,
+  settingsFor,
+  tuned,
+} from '../../src/domain/operations/sizing.js';
 import { configurationOf, EMPTY_SPEC, withMember } from '../../src/domain/operations/spec.js';
 import { memoryWithHugePages, usableMemory } from '../../src/util/memory.js';
 
@@ -21,6 +27,20 @@ it('the settings follow the host, within bounds', () => {
     names.map((name) => settingsFor(small)[name]),
     ['256MB', '4MB', '64MB', '32MB', '3'],
   );
+});
+
+it("buffers that were chosen for twice the memory are too large, but an administrator's bold ones are not", async () => {
+  const exceeds = (memory: number, settings: Record<string, string>): Promise<boolean> =>
+    exceedsMemory(memory, (name) => Promise.resolve(settings[name]));
+  const chosen = settingsFor(large);
+  assert.deepEqual(
+    await Promise.all([256, 192, 128, 80, 64].map((gigabytes) => exceeds(gigabytes * GB, chosen))),
+    [false, false, true, true, true],
+  );
+  assert.equal(await exceeds(large.memory, { ...chosen, shared_buffers: '200GB' }), false);
+  assert.equal(await exceeds(large.memory, { ...chosen, shared_buffers: '240GB' }), true);
+  assert.equal(await exceeds(3 * GB, { shared_buffers: '2GB', effective_cache_size: '524288' }), false);
+  assert.equal(await exceeds(GB, {}), false);
 });
 
 it('a number without a unit has the unit of its setting', () => {

@@ -64,9 +64,29 @@ export function settingsFor({ memory, processors, walDisk }: HostSize): Values {
   };
 }
 
+const MOST_BUFFERS = 0.45;
+/** PostgreSQL's default for effective_cache_size, which says nothing about the host. */
+const DEFAULT_CACHE = 4 * GB;
+
+/**
+ * Whether a server must start with fewer buffers than its settings name: they take nearly all memory, or much of it and
+ * were chosen for a larger host. The sign of that is an effective_cache_size above the memory.
+ */
+export async function exceedsMemory(
+  memory: number,
+  valueOf: (name: string) => Promise<string | undefined>,
+): Promise<boolean> {
+  const size = async (name: string): Promise<number> => bytesIn(name, await valueOf(name));
+  const share = (await size('shared_buffers')) / memory;
+  if (!(share > MOST_BUFFERS)) return false;
+  if (share > 0.9) return true;
+  const cache = await size('effective_cache_size');
+  return cache > memory && cache !== DEFAULT_CACHE;
+}
+
 /** A host is too small for the settings of a resource if `main` takes more than this share of it. */
 const RESOURCES = [
-  { resource: 'memory', main: 'shared_buffers', most: 0.45, choose: byMemory },
+  { resource: 'memory', main: 'shared_buffers', most: MOST_BUFFERS, choose: byMemory },
   { resource: 'walDisk', main: 'max_wal_size', most: 0.25, choose: byWalDisk },
 ] as const;
 

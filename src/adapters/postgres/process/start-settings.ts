@@ -9,7 +9,7 @@ import { startSync } from './start-sync.js';
 import { readSettings, type Settings } from '../settings/settings.js';
 import { hasLogicalSlots, isCopying } from '../slots/slot-settings.js';
 import { memoryWithHugePages, usableMemory } from '../../../util/memory.js';
-import { bytesIn, sharedBuffersFor } from '../../../domain/operations/sizing.js';
+import { exceedsMemory, sharedBuffersFor } from '../../../domain/operations/sizing.js';
 
 /**
  * A primary ignores these settings, so they often stay in the configuration after a point-in-time restore. A standby
@@ -58,13 +58,14 @@ export async function startSettings(
 }
 
 /**
- * A lower shared_buffers, if the configured value takes nearly all memory: it comes from a larger host, or this one has
- * shrunk. PostgreSQL would not start, or be killed once its buffers have filled.
+ * A lower shared_buffers, if the configured value is too large for the memory: it comes from a larger host, or this one
+ * has shrunk. PostgreSQL would not start, or be killed once its buffers have filled.
  */
 export async function affordableBuffers(options: ServerOptions, signal: AbortSignal): Promise<Settings> {
-  const name = 'shared_buffers';
-  const [value, memory] = await Promise.all([configuredValue(options, name, signal), memoryWithHugePages()]);
-  return bytesIn(name, value) > 0.9 * memory ? { [name]: sharedBuffersFor(await usableMemory()) } : {};
+  const isTooLarge = await exceedsMemory(await memoryWithHugePages(), (name) =>
+    configuredValue(options, name, signal),
+  );
+  return isTooLarge ? { shared_buffers: sharedBuffersFor(await usableMemory()) } : {};
 }
 
 async function hasCopies({ dataDirectory }: ServerOptions): Promise<boolean> {

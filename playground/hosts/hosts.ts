@@ -99,7 +99,7 @@ export class Hosts implements Hardware {
   }
 
   /**
-   * Creates a host, and waits until it has booted. The address must be in the network 10.0.0.0/24.
+   * Creates a host, and waits until it has booted. The address must be in the network 10.0.0.0/24 or fd7c::/64.
    * If `original` names an existing host, that host is cloned. Otherwise, the new host is a fresh Debian installation.
    */
   async up(host: string, address: string, original?: string): Promise<void> {
@@ -110,7 +110,10 @@ export class Hosts implements Hardware {
   async addresses(): Promise<ReadonlyMap<string, string>> {
     const text = await readFile(`/proc/${this.world}/root${this.paths.world}/hosts`, 'utf8');
     return new Map(
-      [...text.matchAll(/^(10\.\S+) (\S+)$/gm)].map(([, address = '', name = '']) => [name, address]),
+      [...text.matchAll(/^((?:10\.|fd7c:)\S+) (\S+)$/gm)].map(([, address = '', name = '']) => [
+        name,
+        address,
+      ]),
     );
   }
 

@@ -43,6 +43,7 @@ async function outputOf(script: string, ...args: readonly string[]): Promise<str
 export interface ReadmeHostsOptions extends HostsOptions {
   /** Whether to install the package, too. */
   readonly isInstalled: boolean;
+  readonly addresses?: Readonly<Record<ReadmeHost, string>>;
   /** The path of the package. The default is the package of this checkout. */
   readonly file?: string;
   /**
@@ -65,7 +66,7 @@ export async function bootReadmeHosts(options: ReadmeHostsOptions): Promise<Host
       log(`booting ${name}`);
       // Cloning pg01 is faster than installing the package again.
       const original = isInstalled && name !== 'pg01' ? 'pg01' : undefined;
-      await hosts.up(name, readmeHosts[name], original);
+      await hosts.up(name, (options.addresses ?? readmeHosts)[name], original);
       if (original !== undefined) continue;
       await hosts.copy(file, name, '/root/pgcm.deb');
       await hosts.copy(pgbouncer, name, '/root/pgbouncer.deb');

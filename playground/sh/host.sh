@@ -106,7 +106,14 @@ create() { # IP [FROM]
     ip link add "$host" type veth peer name eth0 netns "$host"
     ip link set "$host" master br0 up
     ip -n "$host" link set lo up
-    ip -n "$host" address add "$1/24" dev eth0
+    case $1 in
+    *:*)
+        # An address must outlast `card down`, and work at once after `card up`.
+        ip netns exec "$host" sh -c 'cd /proc/sys/net/ipv6/conf/eth0 && echo 1 >keep_addr_on_down && echo 0 >accept_dad'
+        ip -n "$host" address add "$1/64" dev eth0
+        ;;
+    *) ip -n "$host" address add "$1/24" dev eth0 ;;
+    esac
     mount_root
 }
 
@@ -159,7 +166,7 @@ kill) card down && kill -KILL "$(leader)" && disks drop && disturb resume "$cgro
 off) kill "$(cat "$own/pid")" && shut_down ;;
 discard) umount "$own/root" && rm -rf --one-file-system "$own/upper" "$own/disks" ;;
 shut-down-for-reboot) on_host systemctl start --no-block --job-mode=replace-irreversibly reboot.target && shut_down ;;
-allow-nonlocal-bind) ip netns exec "$host" sh -c 'echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind' ;;
+allow-nonlocal-bind) ip netns exec "$host" sh -c 'echo 1 | tee /proc/sys/net/ipv?/ip_nonlocal_bind' ;;
 cut) ip link set "$host" down ;;
 heal) ip link set "$host" up ;;
 pause | resume) disturb "$command" "$cgroup" ;;

@@ -1,4 +1,5 @@
 import { backupStanding, type BackupPicture } from '../domain/backup/backup-standing.js';
+import { hostIn } from '../domain/address.js';
 import { oneLine } from '../domain/one-line.js';
 import type { Route } from '../domain/routing/route.js';
 import type { ProxyState, SeenProxy, SwitchoverReport } from '../domain/cluster/switchover.js';
@@ -321,7 +322,7 @@ function gapsIn(facts: Facts): readonly Finding[] {
 }
 
 function memberAt(endpoint: string, facts: Facts): string {
-  const host = endpoint.replace(/:\d+$/, '');
+  const host = hostIn(endpoint);
   const members = [...(valueOf(facts.coordination)?.members ?? []), ...membersOf(facts)];
   return (
     (members.find(({ api }) => api === endpoint) ?? members.find(({ address }) => address === host))?.name ??

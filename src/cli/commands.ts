@@ -57,7 +57,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   listen: {
     summary: 'show or change the addresses on which this host serves clients',
     about: [
-      "Give IPv4 addresses, such as that of a container bridge, or '*' for all, or localhost for no others. The list replaces " +
+      "Give IP addresses, such as that of a container bridge, or '*' for all, or localhost for no others. The list replaces " +
         'the previous one, and applies to all three endpoints and their health checks. An address need not exist yet.',
       'Needs root. A change restarts the PgBouncers of this host, so their clients must reconnect once. You can repeat the command.',
     ],

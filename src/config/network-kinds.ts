@@ -1,5 +1,5 @@
 import { BlockList, isIPv6 } from 'node:net';
-import { misreadHost, parseAddress, quote } from '../domain/address.js';
+import { canonicalHost, misreadHost, parseAddress, quote } from '../domain/address.js';
 import { describeError } from '../domain/errors.js';
 import { text, type Kind, checkedText } from './kinds.js';
 
@@ -131,16 +131,25 @@ export function network(): Kind<string> {
   });
 }
 
-/** An IPv4 address that a host can have, or nothing. */
-export function optionalIPv4(): Kind<string> {
-  return checkedText('ADDRESS', refusedIPv4);
+/** Gives each IPv6 address one spelling, so that texts can be compared. */
+export function withCanonicalHost(kind: Kind<string>): Kind<string> {
+  return {
+    ...kind,
+    read: (value) => kind.read(canonicalHost(value)),
+    readToml: (value) => kind.readToml(typeof value === 'string' ? canonicalHost(value) : value),
+  };
 }
 
-function refusedIPv4(value: string): string | undefined {
+/** An IP address that a host can have, or nothing. */
+export function optionalAddress(): Kind<string> {
+  return withCanonicalHost(checkedText('ADDRESS', refusedIp));
+}
+
+function refusedIp(value: string): string | undefined {
   if (value === '') return undefined;
-  return /^\d+(\.\d+){3}$/.test(value)
+  return /^\d+(\.\d+){3}$/.test(value) || isIPv6(value)
     ? refusedAddress(value)
-    : `${quote(value)} is not an IPv4 address such as 10.0.0.100, without a prefix length or a port`;
+    : `${quote(value)} is not an IP address such as 10.0.0.100 or fd00::100, without a prefix length or a port`;
 }
 
 function refusedAddress(value: string): string | undefined {
@@ -182,11 +191,12 @@ export function allowedBy(networks: readonly string[]): (address: string) => boo
 
 /** An address for the clients of PgBouncer. */
 export function clientAddress(): Kind<string> {
-  return addressKind('ADDRESS', (value) => {
+  const refusal = (value: string): string | undefined => {
     if (value === '*' || value === 'localhost') return undefined;
-    const why = refusedIPv4(value);
+    const why = refusedIp(value);
     return why && `${why}. For all addresses, use '*'`;
-  });
+  };
+  return withCanonicalHost(addressKind('ADDRESS', refusal));
 }
 
 function familyOf(address: string): 'ipv4' | 'ipv6' {

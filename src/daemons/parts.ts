@@ -1,4 +1,5 @@
 import { options, type Config } from '../config/options.js';
+import { hostAndPort } from '../domain/address.js';
 import { allowedBy } from '../config/network-kinds.js';
 import { describeError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
@@ -190,7 +191,7 @@ export async function apiEndpoints(
     if (known !== undefined) return known;
     return config['etcd-endpoints'].map((endpoint) => {
       const { hostname } = new URL(endpoint.includes('://') ? endpoint : `http://${endpoint}`);
-      return `${hostname}:${ports.api}`;
+      return hostAndPort(hostname, ports.api);
     });
   }
 }

@@ -1,4 +1,4 @@
-import { parseAddress } from '../domain/address.js';
+import { hostIn, parseAddress } from '../domain/address.js';
 import { hasCode } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { Etcd } from '../adapters/etcd/client/client.js';
@@ -15,11 +15,9 @@ const ETCD_SILENCE: Milliseconds = 5_000;
 
 export const hears = ({ heardAt = -Infinity }: Etcd): boolean => monotonic() - heardAt < ETCD_SILENCE;
 
-export const hostOf = (api: string): string => api.replace(/:\d+$/, '');
-
 /** gRPC would go on connecting to a dead host for two minutes. */
 export function isOpen(host: string, port: number, signal: AbortSignal): Promise<boolean> {
-  return listens(parseAddress(host.replace(/^\[|\]$/g, '')), port, CONNECT_LIMIT, signal);
+  return listens(parseAddress(host), port, CONNECT_LIMIT, signal);
 }
 
 /** Returns a function that exchanges notices with a member. Its result says whether that has answered. */
@@ -28,7 +26,7 @@ export function exchanger(
   identity: ClientIdentity,
 ): (api: string, signal: AbortSignal) => Promise<boolean> {
   return async (endpoint, signal) => {
-    if (!(await isOpen(hostOf(endpoint), Number(/\d+$/.exec(endpoint)?.[0]), signal))) return false;
+    if (!(await isOpen(hostIn(endpoint), Number(/\d+$/.exec(endpoint)?.[0]), signal))) return false;
     const api = nodeApi(endpoint, identity);
     try {
       const theirs = await api.recovery?.(notices.signed ?? '', ANSWER_LIMIT, signal);

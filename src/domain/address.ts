@@ -36,6 +36,23 @@ export function misreadHost(host: string): string | undefined {
   );
 }
 
+/** HOST:PORT, with the brackets that an IPv6 address needs. */
+export const hostAndPort = (host: string, port: number | string): string =>
+  host.includes(':') && !host.startsWith('[') ? `[${host}]:${port}` : `${host}:${port}`;
+
+/** The host in HOST:PORT or SCHEME://HOST:PORT, without brackets. */
+export const hostIn = (endpoint: string): string =>
+  endpoint.replace(/^\w+:\/\/|:\d+\/?$/g, '').replace(/^\[|\]$/g, '');
+
+/** The usual spelling of an IPv6 address, which may come in brackets. Any other text stays as it is. */
+export function canonicalHost(text: string): string {
+  const [, address = ''] = /^\[?([\da-f.]*:[\da-f:.]*)\]?$/i.exec(text) ?? [];
+  return canonicalV6(address) ?? text;
+}
+
+/** The network that has only this address, as pg_hba.conf writes it. */
+export const singleNetwork = (address: string): string => `${address}/${address.includes(':') ? 128 : 32}`;
+
 /** Whether only programs on this machine can connect to `host:port`. */
 export function isLoopback(hostPort: string): boolean {
   return /^(localhost|127\.\d+\.\d+\.\d+|\[::1\]):\d+$/.test(hostPort);

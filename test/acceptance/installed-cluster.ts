@@ -5,7 +5,7 @@ import { lostAndDoubt } from '../../bench/common/measure.js';
 import type { LoadConfig, LoadRecord } from '../../bench/load/records.js';
 import type { RunResult } from '../../playground/exec.js';
 import type { Hosts } from '../../playground/hosts/hosts.js';
-import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
+import type { ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
 import { commandsOf } from '../support/manual.js';
 
@@ -50,7 +50,8 @@ export const databaseHosts: readonly ReadmeHost[] = ['pg01', 'pg02', 'pg03'];
 /** The primary, as the application host sees it. */
 export async function primaryOf(hosts: Hosts): Promise<ReadmeHost> {
   const address = await sql(hosts, 'app1', 'select host(inet_server_addr()) where not pg_is_in_recovery()');
-  return databaseHosts.find((name) => readmeHosts[name] === address) ?? assert.fail('app1 uses no primary');
+  const addresses = await hosts.addresses();
+  return databaseHosts.find((name) => addresses.get(name) === address) ?? assert.fail('app1 uses no primary');
 }
 
 /** Waits until all is well. @returns the synchronous standby, which is the target of the next switchover */

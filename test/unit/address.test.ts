@@ -1,7 +1,30 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { parseAddress, quote } from '../../src/domain/address.js';
+import { canonicalHost, hostAndPort, hostIn, parseAddress, quote } from '../../src/domain/address.js';
 import { hasCode, describeError } from '../../src/domain/errors.js';
+import { ipv6Assignments } from '../../src/util/net/own-addresses.js';
+
+it('a host and a port are joined and split again', () => {
+  for (const host of ['pg01', '10.0.0.1', 'fd00::1', '::1'])
+    for (const scheme of ['', 'https://']) assert.equal(hostIn(scheme + hostAndPort(host, 8080)), host);
+  assert.deepEqual([hostAndPort('fd00::1', 1), hostAndPort('[fd00::1]', 1)], ['[fd00::1]:1', '[fd00::1]:1']);
+});
+
+it('an IPv6 address gets one spelling, and other hosts keep theirs', () => {
+  for (const text of ['FD00:0:0:0:0:0:0:1', '[fd00::0001]']) assert.equal(canonicalHost(text), 'fd00::1');
+  for (const text of ['', 'PG01', 'db:5432', '10.0.0.010', '[fd00::1]:80'])
+    assert.equal(canonicalHost(text), text);
+});
+
+it("the kernel's table of IPv6 addresses shows which are temporary", () => {
+  const table =
+    'fd000000000000000000000000000001 02 40 00 80     eth0\n' +
+    '20010db800000000a1b2c3d4e5f60718 10a 40 00 01 enp0s31f6\n';
+  assert.deepEqual(ipv6Assignments(table), [
+    { address: 'fd00::1', device: 'eth0', isTemporary: false },
+    { address: '2001:db8::a1b2:c3d4:e5f6:718', device: 'enp0s31f6', isTemporary: true },
+  ]);
+});
 
 describe('reading an IP address', () => {
   for (const [text, address] of [

@@ -16,8 +16,8 @@ import { monotonic } from '../../src/util/time/clock.js';
 
 describe('the option listen', () => {
   it('takes only what PgBouncer can open', () => {
-    assert.ok(options.listen.kind.read('172.17.0.1, localhost,*').ok);
-    for (const bad of ['docker0', '10.0.0.1:6432', '10.0.0.0/8', '0.0.0.0', '::1', '10.0.0.256', '010.0.0.1'])
+    assert.ok(options.listen.kind.read('172.17.0.1, fd00::4, localhost,*').ok);
+    for (const bad of ['docker0', '10.0.0.1:6432', '10.0.0.0/8', '0.0.0.0', '::', '10.0.0.256', '010.0.0.1'])
       assert.equal(options.listen.kind.read(bad).ok, false, bad);
   });
 
@@ -27,6 +27,7 @@ describe('the option listen', () => {
       return listenOption([address], system as unknown as System, new AbortController().signal);
     };
     await assert.rejects(given('10.0.0.1', '0\n', false), /ip_nonlocal_bind/);
+    await assert.rejects(given('fd00::1', '0\n', false), /net\.ipv6\.ip_nonlocal_bind/);
     await given('10.0.0.1', '0\n', true);
     await given('10.0.0.1', '1\n', false);
     for (const address of ['*', 'localhost']) await given(address, '0\n', false);

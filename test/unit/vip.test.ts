@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { parse } from 'smol-toml';
-import { optionalIPv4 } from '../../src/config/network-kinds.js';
-import { ownAddresses } from '../../src/setup/host.js';
+import { optionalAddress } from '../../src/config/network-kinds.js';
+import { allOwnAddresses } from '../../src/setup/host.js';
 import { localVip } from '../../src/setup/programs/virtual-address.js';
 import { requireUsable, type VipCandidate } from '../../src/setup/vip/change.js';
 import { withVip } from '../../src/setup/vip/follow.js';
@@ -21,15 +21,27 @@ const on = (device: string, address: string, prefix: number, hasArp = true): Ass
 const eth0 = on('eth0', '10.0.0.1', 24);
 
 describe('the option vip', () => {
-  it('accepts an IPv4 address, or nothing', () => {
-    for (const value of ['10.0.0.100', '']) assert.deepEqual(optionalIPv4().read(value), { ok: true, value });
+  it('accepts an IP address, or nothing', () => {
+    for (const value of ['10.0.0.100', ''])
+      assert.deepEqual(optionalAddress().read(value), { ok: true, value });
+    assert.deepEqual(optionalAddress().readToml('FD00:0::0100'), { ok: true, value: 'fd00::100' });
   });
 
   it('refuses everything else', () => {
     const malformed = ['10.0.0', '10.0.0.256', '10.0.0.010', '10.0.0.9/24', '10.0.0.9:6432', '10.0.0.9\n}'];
-    for (const value of [...malformed, 'db.example.org', 'fd00::1', '0.0.0.0', '224.0.0.18']) {
-      assert.equal(optionalIPv4().read(value).ok, false, value);
-      assert.equal(optionalIPv4().readToml(value).ok, false, value);
+    for (const value of [
+      ...malformed,
+      'db.example.org',
+      'fd00::1/64',
+      '[fd00::1]:6432',
+      'fe80::1',
+      'ff02::12',
+      '::',
+      '0.0.0.0',
+      '224.0.0.18',
+    ]) {
+      assert.equal(optionalAddress().read(value).ok, false, value);
+      assert.equal(optionalAddress().readToml(value).ok, false, value);
     }
   });
 
@@ -55,6 +67,13 @@ describe('the interface for a virtual address', () => {
     const eth1 = on('eth1', '192.168.4.1', 22);
     assert.equal(placeFor('10.0.0.100', host, [eth1, eth0]), eth0);
     for (const vip of ['192.168.4.255', '192.168.5.0']) assert.equal(placeFor(vip, host, [eth0, eth1]), eth1);
+  });
+
+  it('is one of its own family', () => {
+    const all = [eth0, on('eth0', 'fe80::1', 64), on('eth0', 'fd00::1', 64)];
+    assert.equal(placeFor('fd00::ffff:ffff:ffff:ffff', host, all), all[2]);
+    assert.throws(() => placeFor('fd00::', host, all), /the network address of fd00::\/64/);
+    assert.throws(() => placeFor('fd00:1::5', host, all), /\(10\.0\.0\.0\/24, fd00::\/64\)/);
   });
 
   it('is found while this host has the virtual address', () => {
@@ -117,6 +136,7 @@ describe('the multicast group and router ID', () => {
 
   it('are the same in every build, because hosts are upgraded one at a time', () => {
     assert.deepEqual(channelOf('10.0.0.100'), { group: '224.0.0.170', routerId: 111 });
+    assert.deepEqual(channelOf('fd00::a00:64'), { group: 'ff02::aa', routerId: 111 });
   });
 });
 
@@ -126,10 +146,10 @@ describe('the addresses of this host', () => {
     t.after(() => rmSync(folder, { recursive: true }));
     const file = join(folder, 'vip.env');
     assert.equal(localVip(file), undefined);
-    const [vip = '10.0.0.100', ...others] = ownAddresses();
+    const [vip = '10.0.0.100', ...others] = allOwnAddresses();
     writeFileSync(file, unitSettings({ vip, place: eth0, pooledPort: 6432, otherPorts: [] }));
     assert.equal(localVip(file), vip);
-    assert.deepEqual(ownAddresses(localVip(file)), others);
+    assert.deepEqual(allOwnAddresses(localVip(file)), others);
   });
 });
 

@@ -156,7 +156,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'setup',
     [
-      'install|own-kernel|units|journey-first-day|journey-company|manual|round-trip|native-takeover|move-configuration|(join|leave|remove|setup)-.*',
+      'install|own-kernel|arm64|ipv6|rpm-hosts|units|journey-first-day|journey-company|manual|round-trip|native-takeover|move-configuration|(join|leave|remove|setup)-.*',
     ],
     src('setup/ cli/setup/'),
     'systemd/',

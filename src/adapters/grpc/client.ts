@@ -1,5 +1,5 @@
 import * as grpc from '@grpc/grpc-js';
-import { parseAddress, type Address } from '../../domain/address.js';
+import { hostIn, parseAddress, type Address } from '../../domain/address.js';
 import type { NodeApi, PauseOrder, WithLimit } from '../../domain/cluster/node-api.js';
 import type { Limit, Milliseconds } from '../../domain/time.js';
 import type { Pem } from '../../util/crypto/certificates.js';
@@ -69,7 +69,7 @@ export interface ClientIdentity {
  * @param endpoint host:port or unix:/path
  */
 export function nodeApi(endpoint: string, { tls, token }: ClientIdentity = {}): NodeApi {
-  const name = endpoint.replace(/:\d+$/, '').replace(/^\[|\]$/g, '');
+  const name = hostIn(endpoint);
   const host = tlsHost(name);
   const port = Number(/:(\d+)$/.exec(endpoint)?.[1]);
   const isUp: NodeApi['isUp'] = async (within, signal) =>

@@ -1,4 +1,4 @@
-import { isIPv4 } from 'node:net';
+import { isIP, isIPv4 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
 import type { Bouncer } from '../../domain/routing/bouncer.js';
@@ -8,7 +8,7 @@ import { isPublic } from '../../util/net/public-address.js';
 
 /** The IP addresses in the option `listen` that `localhost` and `*` do not stand for. */
 export const singleAddresses = (listen: readonly string[]): readonly string[] =>
-  listen.filter((one) => isIPv4(one) && one !== '127.0.0.1');
+  listen.filter((one) => isIP(one) !== 0 && !['127.0.0.1', '::1'].includes(one));
 
 export const listenAddrOf = (listen: readonly string[]): string =>
   listen.includes('*') ? '*' : ['localhost', ...new Set(singleAddresses(listen))].join(', ');

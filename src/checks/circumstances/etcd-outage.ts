@@ -1,9 +1,8 @@
 import type { Finding } from '../../domain/checks/finding.js';
+import { hostIn } from '../../domain/address.js';
 import { isHostOf } from '../../domain/checks/rehearsal.js';
 import { clusterFinding } from '../../domain/problems/switchover/cluster.js';
 import { valueOf, type Facts } from '../observe.js';
-
-const hostOf = (url: string): string => URL.parse(url)?.hostname.replace(/^\[|\]$/g, '') ?? '';
 
 /**
  * Behind a firewall, each node takes the hosts of the others for lost. So their reports become one, which also uses
@@ -18,14 +17,12 @@ export function withOneEtcdOutage(obstacles: readonly Finding[], facts: Facts): 
     [...new Set(views.flatMap((view) => view[list] ?? []))].sort();
   const answering = facts.nodes.filter(({ inspection }) => inspection.kind === 'answer');
   const hasNode = (url: string): boolean =>
-    answering.some(({ name, api }) =>
-      isHostOf([hostOf(url)], { name, address: hostOf(`tcp://${api.endpoint}`) }),
-    );
+    answering.some(({ name, api }) => isHostOf([hostIn(url)], { name, address: hostIn(api.endpoint) }));
   const runs = (url: string): boolean =>
     listed('unreached').includes(url) ||
     views.some(({ urls }) => urls?.includes(url) === false) ||
     (valueOf(facts.voters) ?? []).some(
-      ({ works, hosts }) => works && isHostOf(hosts, { address: hostOf(url) }),
+      ({ works, hosts }) => works && isHostOf(hosts, { address: hostIn(url) }),
     );
   const urls = listed('urls');
   const stopped = listed('stopped').filter((url) => !runs(url));

@@ -81,7 +81,7 @@ export function healthCheckFindings(facts: Facts): readonly Finding[] {
     ({ id, host }) => seen.has(id) || facts.nodes.some(({ name }) => isSameName(host, name)),
   );
   const open = members.filter(({ listen = [] }) =>
-    listen.some(({ address }) => !['localhost', '127.0.0.1'].includes(address)),
+    listen.some(({ address }) => !['localhost', '127.0.0.1', '::1'].includes(address)),
   );
   const unset = idsOf(members.filter(({ listen }) => listen === undefined));
   if (open.length === 0) return [];

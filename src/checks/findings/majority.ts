@@ -1,4 +1,5 @@
 import { isHostOf, type Voter } from '../../domain/checks/rehearsal.js';
+import { hostIn } from '../../domain/address.js';
 import { addressOf, primariesOf, valueOf, type Facts } from '../observe.js';
 import { asNotice, type Finding } from '../../domain/checks/finding.js';
 import { ofHosts } from '../../domain/problems/findings/hosts.js';
@@ -53,7 +54,7 @@ const isSuperviseSilent = (voter: Voter, facts: Facts): boolean => hasSupervise(
 
 function hasSupervise({ name, hosts }: Voter, { nodes }: Facts, kind: 'answer' | 'failure'): boolean {
   const found = nodes.flatMap(({ api, inspection }) =>
-    inspection.kind === kind ? api.endpoint.replace(/:\d+$/, '') : [],
+    inspection.kind === kind ? hostIn(api.endpoint) : [],
   );
   return hosts.some((address) => isHostOf(found, { name, address }));
 }

@@ -1,4 +1,5 @@
 import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { hostAndPort } from '../../domain/address.js';
 import { nodeApi } from '../../adapters/grpc/client.js';
 import type { Config, ConfigOf } from '../../config/options.js';
 import { apiIdentity, coordinationStore } from '../../daemons/parts.js';
@@ -46,7 +47,7 @@ export async function listMembers(
       (one) => new URL(one.includes('://') ? one : `http://${one}`).hostname,
     );
     const text = `the members are unknown, so pgcm has asked the hosts of etcd: ${describeError(error)}`;
-    const members = [...new Set(hosts)].map((name) => ({ name, api: `${name}:${ports.api}` }));
+    const members = [...new Set(hosts)].map((name) => ({ name, api: hostAndPort(name, ports.api) }));
     return { members, gaps: [{ host: 'etcd', code: 'failed', text }] };
   }
 }

@@ -1,5 +1,5 @@
 import { readTomlFile } from '../../config/files.js';
-import { parseAddress } from '../../domain/address.js';
+import { hostIn, parseAddress } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import { silentLog } from '../../domain/log.js';
 import { isOwnAddress } from '../../adapters/etcd/client/endpoint.js';
@@ -37,7 +37,7 @@ export const run: Command<'repair-etcd'> = ({ config, signal, stdout, stderr }) 
     const configured = (await readTomlFile(places.config, signal)).table['member-address'];
     const before = typeof configured === 'string' ? configured : '';
     const wanted = config['member-address'];
-    const other = config['etcd-endpoints'].map((url) => new URL(url).hostname).find((one) => one !== before);
+    const other = config['etcd-endpoints'].map(hostIn).find((one) => one !== before);
     const address = parseAddress(
       wanted !== before || isOwnAddress(wanted) ? wanted : await ownAddress(other),
     );

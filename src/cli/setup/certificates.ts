@@ -1,6 +1,6 @@
 import { isIP } from 'node:net';
 import { domainToASCII } from 'node:url';
-import { quote } from '../../domain/address.js';
+import { canonicalHost, isAddress, quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import {
   CERTIFICATE_NAME,
@@ -67,11 +67,12 @@ export const run: Command<'certificates'> = async (context) => {
 };
 
 function nameIn(word: string): string {
+  if (word.includes(':') && isAddress(canonicalHost(word))) return canonicalHost(word);
   const [, wildcard = '', rest = ''] = /^(\*\.)?(.*?)\.?$/.exec(word) ?? [];
   const isNumeric = /^[\d.]+$/.test(rest);
   const name = wildcard + (isNumeric || /[^\p{L}\p{N}._-]/u.test(rest) ? rest : domainToASCII(rest));
   if (CERTIFICATE_NAME.test(name) && (!isNumeric || isIP(name) === 4)) return name;
-  throw new PgcmError('usage', `${quote(word)} is neither a DNS name nor an IPv4 address`);
+  throw new PgcmError('usage', `${quote(word)} is neither a DNS name nor an IP address`);
 }
 
 async function list(etcd: Etcd, { signal, stdout }: Context): Promise<number> {

@@ -153,8 +153,6 @@ async function firstHost(context: CommandContext<'init'>, system: System): Promi
       ? await chooseAddress(found, (question) => askBriefly(question, context))
       : await checkAddress(found);
   const { host, warning } = await keepFinishedHost(system, wanted.host, signal);
-  if (host.address.includes(':') && externalEtcd(config) === undefined)
-    throw new PgcmError('usage', "--member-address: pgcm's own etcd needs an IPv4 address");
   stderr.write(warning || wanted.warning);
   return host;
 }

@@ -1,5 +1,5 @@
-import { lookup } from 'node:dns/promises';
 import { PgcmError } from '../../domain/errors.js';
+import { addressesOf } from '../../setup/host.js';
 import { describeListening, listenOption } from './listen.js';
 import { silentLog } from '../../domain/log.js';
 import { connectionString } from '../../setup/programs/database-host.js';
@@ -40,7 +40,7 @@ export const run: Command<'join'> = async (context) => {
     const advice = 'Run `pgcm token` on a database host. It prints the whole command';
     throw new PgcmError('usage', `${what} is missing: pgcm join HOST --token TOKEN. ${advice}`);
   }
-  const { address } = await lookup(via, 4).catch((cause: unknown) => {
+  const [address] = await addressesOf(via).catch((cause: unknown) => {
     throw new PgcmError(
       'usage',
       `cannot find a host with the name ${via}. Check the name, or use its IP address`,

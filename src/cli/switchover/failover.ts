@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { env, pid, stdin } from 'node:process';
 import { createInterface } from 'node:readline';
 import type { ConfigOf } from '../../config/options.js';
+import { hostIn } from '../../domain/address.js';
 import { events } from '../../domain/events.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
@@ -116,7 +117,7 @@ async function callerFindings(
 ): Promise<readonly Finding[]> {
   if (!(await isAppHost(config)) || (await isOperator(apis, config['health-check-timeout'], signal)))
     return [];
-  const databaseHosts = apis.map(({ endpoint }) => endpoint.replace(/:\d+$/, ''));
+  const databaseHosts = apis.map(({ endpoint }) => hostIn(endpoint));
   const found = clusterFinding('run-on-application-host', [], { databaseHosts });
   return [config['dry-run'] ? asNotice(found) : found];
 }

@@ -1,5 +1,5 @@
 import { choice, integer, majorVersion, secret, text } from '../kinds.js';
-import { clientAddress, hostText, optionalIPv4 } from '../network-kinds.js';
+import { withCanonicalHost, clientAddress, hostText, optionalAddress } from '../network-kinds.js';
 import { commandNames, looking } from './commands.js';
 import { byCommand, option, pemFile, passwordFile, optionalPath, toggle, optionalSet } from './declare.js';
 
@@ -21,7 +21,7 @@ export const generalOptions = {
   }),
 
   via: option({
-    kind: hostText('allowed'),
+    kind: withCanonicalHost(hostText('allowed')),
     default: '',
     commands: ['join', 'move-in'],
     explain:
@@ -96,13 +96,13 @@ export const generalOptions = {
   listen: optionalSet(clientAddress(), {
     commands: ['init', 'join', 'proxy'],
     explain:
-      'The IPv4 addresses on which this host serves clients besides localhost, or * for all. They need not exist yet. ' +
+      'The IP addresses on which this host serves clients besides localhost, or * for all. They need not exist yet. ' +
       'Without this, a database host serves all addresses, and an application host only localhost. pgcm proxy answers ' +
       'the health checks of a load balancer there, on port 8634. Editing the file moves only these checks. To move ' +
       'PgBouncer too, run: pgcm listen ADDRESS.',
   }),
   vip: option({
-    kind: optionalIPv4(),
+    kind: optionalAddress(),
     default: '',
     commands: ['init', 'show-uri', ...looking, 'vip'],
     explain:
@@ -111,7 +111,7 @@ export const generalOptions = {
       'keeps this option up to date in the configuration file of each host. To change it, run: pgcm vip ADDRESS.',
   }),
   'vip-address': option({
-    kind: optionalIPv4(),
+    kind: optionalAddress(),
     default: '',
     commands: ['vip'],
     explain: 'The new virtual address. Pass it as a positional argument: pgcm vip ADDRESS.',

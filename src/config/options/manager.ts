@@ -1,7 +1,7 @@
 import { USUAL_SILENCE } from '../../domain/cluster/host-probe.js';
 import { managerNames } from '../../managers/registry.js';
 import { choice, duration, list, path, text } from '../kinds.js';
-import { patroniUrl } from '../network-kinds.js';
+import { withCanonicalHost, patroniUrl } from '../network-kinds.js';
 import { native, operating, looking } from './commands.js';
 import { option, pemFile, passwordOf, passwordFile } from './declare.js';
 
@@ -72,12 +72,12 @@ export const managerOptions = {
       'to the host name.',
   }),
   'member-address': option({
-    kind: text({ empty: 'allowed' }, 'ADDRESS'),
+    kind: withCanonicalHost(text({ empty: 'allowed' }, 'ADDRESS')),
     default: '',
     commands: [...native, 'init', 'join', 'token', 'renew', 'upkeep', 'vip', 'repair-etcd'],
     explain:
       'Only with cluster-manager = "native": the IP address at which clients and other members reach this ' +
-      'host. Needed if this host has several IPv4 addresses. pgcm init and pgcm join also take a DNS name. ' +
+      'host. Needed if this host has several addresses. pgcm init and pgcm join also take a DNS name. ' +
       "They resolve it once, and put it into the host's certificate.",
   }),
   'silence-timeout': option({

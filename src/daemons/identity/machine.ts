@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { readFile, readlink } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { ownAddresses } from '../../setup/host.js';
+import { ipv6Assignments } from '../../util/net/own-addresses.js';
 
 /** What a copy of the disks does not take along. */
 export interface Machine {
@@ -21,7 +22,9 @@ export const thisMachine: Machine = {
   // The list of interfaces leaves out those without a carrier. This sends no packet.
   async has(address) {
     if (isIP(address) === 0) return false;
-    const socket = createSocket(isIP(address) === 6 ? 'udp6' : 'udp4');
+    // With ip_nonlocal_bind, an IPv6 socket can use any address.
+    if (isIP(address) === 6) return ipv6Assignments().some((one) => one.address === address);
+    const socket = createSocket('udp4');
     try {
       await once(socket.bind(0, address), 'listening');
       // With ip_nonlocal_bind, only this step fails for a foreign address.

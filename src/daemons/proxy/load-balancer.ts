@@ -1,5 +1,6 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { no } from '../../domain/checks/health.js';
+import { hostAndPort } from '../../domain/address.js';
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
@@ -42,10 +43,10 @@ export function checkServers(
   log: Log,
 ): readonly Service[] {
   const port = ports.endpointChecks;
-  return (listen.includes('*') ? ['0.0.0.0'] : singleAddresses(listen)).map((host) => ({
-    name: `health checks on ${host}`,
+  return (listen.includes('*') ? [undefined] : singleAddresses(listen)).map((host) => ({
+    name: `health checks on ${host ?? 'all addresses'}`,
     async run(signal) {
-      const address = `${host}:${port}`;
+      const address = hostAndPort(host ?? '', port);
       // The clients on the other addresses still need the proxy.
       await httpServer({ address, host, port, pages, log })
         .run(signal)

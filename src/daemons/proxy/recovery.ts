@@ -1,4 +1,5 @@
 import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
+import { hostAndPort, hostIn, isAddress } from '../../domain/address.js';
 import { isRecent, type RecoveryNotice } from '../../domain/replication/recovery.js';
 import type { Staging } from '../../adapters/pgbouncer/loading/staged-file.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
@@ -9,11 +10,11 @@ import { clientUrl } from '../../setup/programs/configuration.js';
 import { places, ports } from '../../setup/places.js';
 import type { Pem } from '../../util/crypto/certificates.js';
 import type { Latest } from '../../util/tasks/latest.js';
-import { ANSWER_LIMIT, exchanger, hears, hostOf, isOpen } from '../recovery-contact.js';
+import { ANSWER_LIMIT, exchanger, hears, isOpen } from '../recovery-contact.js';
 
 export function lostHostsOf(notice: RecoveryNotice | undefined): ReturnType<Required<Staging>['lostHosts']> {
   if (notice === undefined || !isRecent(notice, Date.now())) return [];
-  return notice.lost.map(({ host, api }) => ({ id: host, address: hostOf(api) }));
+  return notice.lost.map(({ host, api }) => ({ id: host, address: hostIn(api) }));
 }
 
 /** A proxy asks a member's etcd instead of its API, which could not take the calls of a thousand proxies. */
@@ -25,12 +26,12 @@ export function proxyRecoveryWatch(
 ): Promise<ClusterRecoveryWatch> {
   const peers = (): readonly Peer[] | undefined =>
     topology.value?.members
-      .filter(({ address }) => /^[\d.]+$/.test(address))
-      .map(({ address, up }) => ({ api: `${address}:${ports.api}`, isPresent: up }));
+      .filter(({ address }) => isAddress(address))
+      .map(({ address, up }) => ({ api: hostAndPort(address, ports.api), isPresent: up }));
   const ask = async (api: string, signal: AbortSignal): Promise<boolean> => {
-    const url = clientUrl(hostOf(api));
+    const url = clientUrl(hostIn(api));
     // etcd would log each bare connection.
-    const mayAnswer = etcd.knows(url) || (await isOpen(hostOf(api), ports.etcdClients, signal));
+    const mayAnswer = etcd.knows(url) || (await isOpen(hostIn(api), ports.etcdClients, signal));
     return mayAnswer && etcd.meet(url, ANSWER_LIMIT, signal);
   };
   return ClusterRecoveryWatch.open({

@@ -7,7 +7,7 @@ import type { ConfigOf } from '../../config/options.js';
 import type { StorageFlag } from '../../config/options/operation.js';
 import { HomeFile } from '../identity/home.js';
 import { replicationOptions } from '../local-postgres.js';
-import { parseAddress, type Address } from '../../domain/address.js';
+import { hostAndPort, parseAddress, type Address } from '../../domain/address.js';
 import type { ListedMember } from '../../domain/cluster/coordination.js';
 import { PgcmError } from '../../domain/errors.js';
 import { MEMBER_NAME } from '../../domain/replication/entitlement.js';
@@ -80,20 +80,19 @@ export async function thisMember(config: ConfigOf<'supervise'>): Promise<ListedM
   const listed = config['cluster-members'].find((entry) => entry.startsWith(`${name}=`));
   const address = memberAddress(config['member-address'] || (listed?.slice(name.length + 1) ?? ''));
   const [, port = ''] = /:(\d+)$/.exec(config['bind-address']) ?? [];
-  const host = address.includes(':') ? `[${address}]` : address;
   const self = {
     name,
     host: await hostId(config['agent-state-dir']),
     address,
     port: config['postgres-port'],
-    api: `${host}:${port}`,
+    api: hostAndPort(address, port),
   };
   await requireKnownFormat(config['agent-state-dir']);
   await new HomeFile(statePath(config['agent-state-dir'], 'home.json')).settle(self);
   return self;
 }
 
-/** @throws PgcmError `usage` if member-address is empty, and this host does not have exactly one IPv4 address */
+/** @throws PgcmError `usage` if member-address is empty, and this host does not have exactly one address */
 function memberAddress(given: string): Address {
   if (given !== '') return parseAddress(given);
   const found = ownAddresses();
@@ -101,7 +100,7 @@ function memberAddress(given: string): Address {
   if (only !== undefined && others.length === 0) return parseAddress(only);
   throw new PgcmError(
     'usage',
-    `this host has ${found.length === 0 ? 'no IPv4 address' : `several addresses (${found.join(', ')})`}: ` +
+    `this host has ${found.length === 0 ? 'no address' : `several addresses (${found.join(', ')})`}: ` +
       'set member-address to the address at which clients and other members reach this host',
   );
 }

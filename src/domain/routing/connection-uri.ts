@@ -1,4 +1,4 @@
-import type { Address } from '../address.js';
+import { hostAndPort, type Address } from '../address.js';
 import type { ReplicaFallback, RouteView, ViewedMember } from './route-view.js';
 
 export interface UriOptions {
@@ -20,7 +20,7 @@ const CONNECT_TIMEOUT = 3;
  */
 export function connectionUri(view: RouteView, options: UriOptions): string {
   const { role, port, user, database } = options;
-  const hosts = hostsOf(view, role).map((host) => `${inBrackets(host)}:${port}`);
+  const hosts = hostsOf(view, role).map((host) => hostAndPort(host, port));
   const target =
     role === 'primary' ? 'read-write' : options.fallback === 'none' ? 'standby' : 'prefer-standby';
   const who = user === '' ? '' : `${encode(user)}@`;
@@ -35,7 +35,7 @@ export interface EndpointUriOptions extends Pick<UriOptions, 'port' | 'user' | '
 /** A URI for one PgBouncer. */
 export function endpointUri({ host, port, user, database }: EndpointUriOptions): string {
   const who = user === '' ? '' : `${encode(user)}@`;
-  return `postgresql://${who}${host.includes(':') ? `[${host}]` : encode(host)}:${port}/${encode(database)}`;
+  return `postgresql://${who}${hostAndPort(host.includes(':') ? host : encode(host), port)}/${encode(database)}`;
 }
 
 function hostsOf(view: RouteView, role: UriOptions['role']): readonly Address[] {
@@ -49,10 +49,6 @@ function hostsOf(view: RouteView, role: UriOptions['role']): readonly Address[] 
   const ordered = [...members].sort((one, other) => rank(one) - rank(other)).map(({ address }) => address);
   const all = role === 'primary' ? [...known, ...ordered] : [...ordered, ...known];
   return [...new Set(all)];
-}
-
-function inBrackets(address: Address): string {
-  return address.includes(':') ? `[${address}]` : address;
 }
 
 /** Percent-encodes every special character. libpq understands no other encoding. */

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import type { FormerCluster, FormerMember } from '../../domain/move/former-manager.js';
+import { canonicalHost } from '../../domain/address.js';
 import { oneLine } from '../../domain/one-line.js';
 import { MAX_PRIORITY, MEMBER_DEFAULTS } from '../../domain/operations/spec.js';
 import { MEMBER_NAME, slotOf } from '../../domain/replication/entitlement.js';
@@ -140,7 +141,7 @@ function memberOf({ name, data }: PatroniFacts['members'][number]): FormerMember
   const priority = Math.min(MAX_PRIORITY, MEMBER_DEFAULTS.priority + (Math.floor(rank) || 1) - 1);
   return {
     name,
-    host: urlOf(data)?.hostname ?? '',
+    host: canonicalHost(urlOf(data)?.hostname ?? ''),
     priority: isExcluded ? 0 : priority,
     readers: !tags['noloadbalance'],
   };

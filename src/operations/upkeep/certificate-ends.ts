@@ -1,5 +1,6 @@
 import { resolve } from 'node:path';
 import type { CertificateEnd } from '../../domain/operations/upkeep.js';
+import { hostAndPort } from '../../domain/address.js';
 import { readSecrets } from '../../setup/certificates/cluster-secrets.js';
 import { places } from '../../setup/places.js';
 import { readAs } from '../../setup/programs/postgres-files.js';
@@ -22,7 +23,7 @@ export async function serverCertificate({ system, address, signal }: ThisHost): 
   const secrets = await readSecrets(system);
   if (secrets === undefined) return undefined;
   const { dataDirectory, port } = secrets.place;
-  const args = ['s_client', '-showcerts', '-starttls', 'postgres', '-connect', `${address}:${port}`];
+  const args = ['s_client', '-showcerts', '-starttls', 'postgres', '-connect', hostAndPort(address, port)];
   const { stdout } = await exec('openssl', args, { signal, timeout: TIMEOUT });
   if (certificatesOfPem(stdout).length > 0) return certificatesOfPem(stdout).join('');
   if ((await system.read(places.postgresSettings)) !== KEPT_SETTINGS) return system.read(places.postgresCert);

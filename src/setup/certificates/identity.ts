@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto';
-import { isIPv4 } from 'node:net';
+import { isIP } from 'node:net';
 import { hostname } from 'node:os';
 import {
   DATABASE_HOST,
@@ -13,10 +13,11 @@ import {
   type Authority,
   type Subject,
 } from './certificates.js';
+import { canonicalHost } from '../../domain/address.js';
 import { readTomlFile } from '../../config/files.js';
 import { options } from '../../config/options.js';
 import { singleAddresses } from '../../adapters/pgbouncer/listen-addr.js';
-import { ownAddresses, type Host } from '../host.js';
+import { allOwnAddresses, type Host } from '../host.js';
 import { places } from '../places.js';
 import { groupReadable, worldReadable, onlyJoinService, onlyPostgres, type System } from '../system.js';
 import { localVip } from '../programs/virtual-address.js';
@@ -41,8 +42,9 @@ export async function ownKey(system: System): Promise<string> {
 function databaseSubject({ name, address }: Host, further: readonly string[]): Subject {
   const names = [
     address,
-    ...ownAddresses(),
+    ...allOwnAddresses(),
     '127.0.0.1',
+    '::1',
     'localhost',
     name,
     hostname(),
@@ -71,7 +73,7 @@ export async function signOwnCertificate(
   const dnsName = host.dnsName ?? storedName;
   const further = [
     // A second run of the setup may have another address.
-    ...(isIPv4(host.address) ? [host.address] : []),
+    ...(isIP(host.address) !== 0 ? [host.address] : []),
     ...(dnsName.match(/\S+/g) ?? []),
     ...((await system.read(places.names))?.match(/\S+/g) ?? []),
     ...(await listenAddresses(system, signal)),
@@ -108,7 +110,7 @@ function namesIn(cert: string | undefined): readonly string[] {
   return (
     certificatesOfPem(cert)[0]
       ?.subjectAltName?.split(', ')
-      .map((entry) => entry.replace(/^[^:]*:/, '')) ?? []
+      .map((entry) => canonicalHost(entry.replace(/^[^:]*:/, ''))) ?? []
   );
 }
 
@@ -139,7 +141,7 @@ export async function signLocalCertificate(
   const key = knownKey ?? newKey();
   await system.write(places.localKey, key, onlyPostgres);
   const further = [...new Set([...known, ...wanted])].filter(
-    (name) => !/^(localhost|127\.0\.0\.1)$|:/.test(name),
+    (name) => !['localhost', '127.0.0.1', '::1'].includes(name),
   );
   await system.write(places.localCert, await selfSigned(key, signal, further), worldReadable);
   return true;

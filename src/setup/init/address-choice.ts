@@ -1,6 +1,7 @@
+import { isIP } from 'node:net';
 import { PgcmError } from '../../domain/errors.js';
 import { isPublic } from '../../util/net/public-address.js';
-import { ownAddresses, type Host } from '../host.js';
+import { allOwnAddresses, type Host } from '../host.js';
 
 /** Other hosts cannot reach the networks of this host's containers and virtual machines. */
 const LOCAL_BRIDGE = /^(docker|br-[\da-f]{12}|podman|cni|flannel|cilium|kube-|virbr|lx[cd]br|incusbr)/;
@@ -13,7 +14,9 @@ const LOCAL_BRIDGE = /^(docker|br-[\da-f]{12}|podman|cni|flannel|cilium|kube-|vi
 export async function chooseAddress(
   host: Host,
   ask: (question: string) => Promise<string | undefined>,
-  own: readonly string[] = ownAddresses(undefined, LOCAL_BRIDGE),
+  own: readonly string[] = allOwnAddresses(undefined, LOCAL_BRIDGE).filter(
+    (one) => isIP(one) === isIP(host.address),
+  ),
 ): Promise<{ readonly host: Host; readonly warning: string }> {
   const inner = own.filter((one) => !isPublic(one) && !one.startsWith('169.254.'));
   const all = [...inner, ...own.filter(isPublic)];

@@ -1,17 +1,13 @@
-import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import { isOwnAddress } from '../../adapters/etcd/client/endpoint.js';
 import { parseAddress, quote } from '../../domain/address.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
-import { ownAddresses, type Host } from '../host.js';
+import { addressesOf, allOwnAddresses, type Host } from '../host.js';
 
 /** The last part begins with a letter, because the resolver reads 10.1 and 0x7f as addresses. */
 const DNS_NAME = /^(?=.{1,253}$)([a-z\d][\w-]{0,62}\.)*[a-z][\w-]{0,62}$/;
 
 const LOCALHOST = /(^|\.)localhost(\.localdomain)?$/;
-
-const addressesOf = async (name: string): Promise<readonly string[]> =>
-  (await lookup(name, { family: 4, all: true })).map(({ address }) => address);
 
 /**
  * Checks the option member-address, and resolves it if it is a name.
@@ -23,10 +19,10 @@ export async function checkAddress(
   given: Host,
   isWitness = false,
   resolve: typeof addressesOf = addressesOf,
-  own: readonly string[] = ownAddresses(),
+  own: readonly string[] = allOwnAddresses(),
 ): Promise<{ readonly host: Host; readonly warning: string }> {
   const { name, address: text } = given;
-  const has = `${name} has ${own.join(', ') || 'no IPv4 address'}`;
+  const has = `${name} has ${own.join(', ') || 'no address'}`;
   const refusal = (why: string): PgcmError =>
     new PgcmError(
       'usage',
@@ -47,7 +43,7 @@ export async function checkAddress(
     throw refusal(`${text} is not known (${describeError(error)})`);
   });
   const [address = '', ...others] = new Set(found);
-  const loopback = found.find((one) => one.startsWith('127.'));
+  const loopback = found.find((one) => one.startsWith('127.') || one === '::1');
   // etcd listens on all addresses, and advertises the name. What counts is how the other hosts resolve it.
   if (isWitness && !LOCALHOST.test(dnsName) && (others.length > 0 || !own.includes(address))) {
     const warning = `Warning: ${text} resolves to ${[address, ...others].join(', ')} here, so the cluster will use the name itself. Every other host must resolve it to an address that leads to ${name}.\n`;

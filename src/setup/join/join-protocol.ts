@@ -7,7 +7,7 @@ const pem = z.string().max(10_000).startsWith('-----BEGIN ');
 const name = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/);
 const version = z.string().regex(/^[\d.]+$/);
 /** The client URLs of etcd. Empty if the cluster uses an external etcd, which pgcm did not create. */
-const endpoints = z.array(z.string().regex(/^https:\/\/[\d.]+:\d+$/)).readonly();
+const endpoints = z.array(z.string().regex(/^https:\/\/([\d.]+|\[[\da-f:]+\]):\d+$/)).readonly();
 /** The option `etcd-namespace` of the cluster. */
 const namespace = z.string().max(1_000);
 

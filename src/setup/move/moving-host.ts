@@ -1,9 +1,9 @@
-import { lookup } from 'node:dns/promises';
 import { hostname } from 'node:os';
 import { dirname } from 'node:path';
 import { pid as ownPid } from 'node:process';
 import { z } from 'zod';
 import { PgcmError } from '../../domain/errors.js';
+import { addressesOf } from '../host.js';
 import type { FormerCluster, FormerManager, ManagerLaunch } from '../../domain/move/former-manager.js';
 import { places } from '../places.js';
 import { parseStored, withFormat } from '../stored-file.js';
@@ -100,9 +100,9 @@ async function addressOf({ self, members }: FormerCluster): Promise<string> {
   const host = members.find(({ name }) => name === self)?.host;
   if (host === undefined)
     throw refused(`${self} is not among the members of its cluster. Wait until it is, and try again`);
-  const address = (await lookup(host, 4).catch(() => undefined))?.address;
-  if (address !== undefined && !address.startsWith('127.')) return address;
+  const [address] = await addressesOf(host).catch(() => []);
+  if (address !== undefined && !address.startsWith('127.') && address !== '::1') return address;
   throw refused(
-    `${self} announces itself as ${host}, which is no IPv4 address that other hosts can reach. Let it announce one`,
+    `${self} announces itself as ${host}, which is no address that other hosts can reach. Let it announce one`,
   );
 }

@@ -26,7 +26,9 @@ export async function readBouncerAccess(
   const found = {
     ...(['hba', 'cert', 'pam', 'ldap'].includes(type) && { authType: type }),
     ...(['require', 'verify-ca', 'verify-full'].includes(tls) && { tlsMode: tls }),
-    ...(!addresses.split(',').some((one) => ['*', '0.0.0.0'].includes(one.trim())) && { isLocal: true }),
+    ...(!addresses.split(',').some((one) => ['*', '0.0.0.0', '::'].includes(one.trim())) && {
+      isLocal: true,
+    }),
     ...(hasOwnRules && { rules: await withIncludes(resolve(dirname(template), file), signal) }),
   };
   return Object.keys(found).length === 0 ? undefined : found;

@@ -1,4 +1,5 @@
 import { declaration, type OptionName } from '../../config/options.js';
+import { hostAndPort } from '../../domain/address.js';
 import { withList } from '../../config/toml-text.js';
 import { DATABASE_HOST } from '../certificates/certificates.js';
 import type { ClusterSecrets, Place } from '../certificates/cluster-secrets.js';
@@ -117,8 +118,8 @@ export interface EtcdStart {
   readonly isPrivate?: boolean;
 }
 
-export const peerUrl = (address: string): string => `https://${address}:${ports.etcdMembers}`;
-export const clientUrl = (address: string): string => `https://${address}:${ports.etcdClients}`;
+export const peerUrl = (address: string): string => `https://${hostAndPort(address, ports.etcdMembers)}`;
+export const clientUrl = (address: string): string => `https://${hostAndPort(address, ports.etcdClients)}`;
 
 /** The environment of pgcm-etcd.service. */
 export function etcdSettings({

@@ -1,7 +1,9 @@
 import { hostname } from 'node:os';
 import { writeFile } from 'node:fs/promises';
+import { isIP } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { withList, withText } from '../../config/toml-text.js';
+import { hostIn } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import { linesOf, settingsOf, withSettings } from '../../adapters/pgbouncer/endpoints/derive.js';
 import { bouncerRules } from '../../adapters/pgbouncer/hba.js';
@@ -24,14 +26,14 @@ export interface ListenWish {
   readonly endpoints: readonly LocalEndpoint[];
 }
 
-const NONLOCAL_BIND = '/proc/sys/net/ipv4/ip_nonlocal_bind';
-
-/** The IPv4 addresses on which PgBouncer or pgcm listens on this port, sorted. */
+/** The addresses on which PgBouncer or pgcm listens on this port, sorted. 0.0.0.0 and 127.0.0.1 stand for both families. */
 export async function boundAddresses(system: System, port: number): Promise<readonly string[]> {
-  const all = await system.run('ss', ['-Hltn4p', `sport = :${port}`]);
+  const all = await system.run('ss', ['-Hltnp', `sport = :${port}`]);
   // A load balancer on this host may use PgBouncer's port on another address.
   const sockets = port === ports.endpointChecks ? all : all.replace(/^.*users:\(\("(?!pgbouncer").*/gm, '');
-  return [...new Set(sockets.match(new RegExp(`[\\d.]+(?=:${port}\\s)`, 'g')))].sort();
+  const found = (sockets.match(new RegExp(`\\S+:${port}(?=\\s)`, 'g')) ?? []).map(hostIn);
+  const alike: Partial<Record<string, string>> = { '*': '0.0.0.0', '::': '0.0.0.0', '::1': '127.0.0.1' };
+  return [...new Set(found.map((one) => alike[one] ?? one))].sort();
 }
 
 export function withListenAddr(template: string, listen: readonly string[]): string {
@@ -65,7 +67,7 @@ export async function applyListen(
   const listens = ({ port }: LocalEndpoint): Promise<boolean> =>
     isOn(port, isAll ? outer : ['127.0.0.1', ...outer]);
 
-  await allowAbsentAddresses(system, needsNonlocalBind(listen));
+  await allowAbsentAddresses(system, nonlocalSettings(listen));
   const isProxyDue = (await writeFiles(system, wish)) || !(await isOn(ports.endpointChecks, outer));
   if (isProxyDue) await system.run('systemctl', ['restart', 'pgcm-proxy']);
   const due: LocalEndpoint[] = [];
@@ -124,29 +126,40 @@ async function writeFiles(system: System, { listen, needsRules }: ListenWish): P
   return (await system.write(template.path, template.toBytes(text), template.access)) || isNewConfig;
 }
 
-const needsNonlocalBind = (listen: readonly string[]): boolean =>
-  !listen.includes('*') && singleAddresses(listen).length > 0;
+/** The sysctls that these addresses need. */
+const nonlocalSettings = (listen: readonly string[]): readonly string[] =>
+  listen.includes('*')
+    ? []
+    : [...new Set(singleAddresses(listen).map((one) => `net.ipv${isIP(one)}.ip_nonlocal_bind`))];
 
-const hasNonlocalBind = async (system: System): Promise<boolean> =>
-  (await system.read(NONLOCAL_BIND))?.trim() === '1';
+const fileOf = (setting: string): string => `/proc/sys/${setting.replaceAll('.', '/')}`;
 
-function refuseSingleAddresses(cause?: unknown): never {
-  const text = `single addresses need net.ipv4.ip_nonlocal_bind = 1, which cannot be set on ${hostname()}. Set it outside of this container, or use '*' and a firewall`;
+const isSet = async (system: System, setting: string): Promise<boolean> =>
+  (await system.read(fileOf(setting)))?.trim() === '1';
+
+function refuseSingleAddresses(setting: string, cause?: unknown): never {
+  const text = `single addresses need ${setting} = 1, which cannot be set on ${hostname()}. Set it outside of this container, or use '*' and a firewall`;
   throw new PgcmError('refused', text, { cause });
 }
 
 /** Changes nothing. @throws PgcmError `refused` */
 export async function requireBindable(system: System, listen: readonly string[]): Promise<void> {
-  if (!needsNonlocalBind(listen) || (await hasNonlocalBind(system))) return;
-  if (!(await system.succeeds('test', ['-w', NONLOCAL_BIND]))) refuseSingleAddresses();
+  for (const setting of nonlocalSettings(listen))
+    if (!(await isSet(system, setting)) && !(await system.succeeds('test', ['-w', fileOf(setting)])))
+      refuseSingleAddresses(setting);
 }
 
 /** PgBouncer opens its ports only when it starts. A bridge, or an address from DHCP, may come later. */
-async function allowAbsentAddresses(system: System, isNeeded: boolean): Promise<void> {
+async function allowAbsentAddresses(system: System, settings: readonly string[]): Promise<void> {
   // The running kernel keeps the setting, because another program may need it too.
-  if (!isNeeded) return system.removeFile(places.listenSysctl);
-  if (!(await hasNonlocalBind(system))) await writeFile(NONLOCAL_BIND, '1').catch(refuseSingleAddresses);
-  const text =
-    '# Written by pgcm. Lets PgBouncer listen on an address that appears later.\nnet.ipv4.ip_nonlocal_bind = 1\n';
-  await system.write(places.listenSysctl, text, worldReadable);
+  if (settings.length === 0) return system.removeFile(places.listenSysctl);
+  for (const setting of settings)
+    if (!(await isSet(system, setting)))
+      await writeFile(fileOf(setting), '1').catch((cause: unknown) => refuseSingleAddresses(setting, cause));
+  const header = '# Written by pgcm. Lets PgBouncer listen on an address that appears later.\n';
+  await system.write(
+    places.listenSysctl,
+    header + settings.map((one) => `${one} = 1\n`).join(''),
+    worldReadable,
+  );
 }

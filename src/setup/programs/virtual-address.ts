@@ -13,7 +13,7 @@ export const vipPlaces = {
   check: '/etc/pgcm/vip-check',
 } as const;
 
-const vipIn = (settings: string): string | undefined => /^ADDRESS=([\d.]+)$/m.exec(settings)?.[1];
+const vipIn = (settings: string): string | undefined => /^ADDRESS=([\da-f.:]+)$/m.exec(settings)?.[1];
 
 /** The virtual address that keepalived may put on this host at any moment. */
 export function localVip(file: string = vipPlaces.settings): string | undefined {

@@ -1,5 +1,6 @@
 import { dirname, resolve } from 'node:path';
 import { oneLine } from '../../domain/one-line.js';
+import { singleNetwork } from '../../domain/address.js';
 import {
   acceptsPassword,
   networksOf,
@@ -78,7 +79,7 @@ async function refusedRoles(
       : `These roles cannot connect through PgBouncer, because pg_hba.conf does not admit them from ${address}: ${named(refused)}.`;
   return [
     `${lead}\npgcm adds no rule for your roles. To admit one, add a line for each host with a PgBouncer to ${files.hba}, on each database host:` +
-      `\nhostssl  DATABASE  ROLE  ${address}/32  scram-sha-256\nThen run: ${psqlCommand(place)} -c 'SELECT pg_reload_conf()'`,
+      `\nhostssl  DATABASE  ROLE  ${singleNetwork(address)}  scram-sha-256\nThen run: ${psqlCommand(place)} -c 'SELECT pg_reload_conf()'`,
   ];
 }
 

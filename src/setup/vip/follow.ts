@@ -68,7 +68,12 @@ async function takePart(given: Follower, host: Host, vip: string): Promise<void>
   await requireKeepalived(system, host);
   const all = await assignments(system);
   // pgcm-vip.service would take the address off the interface.
-  if (all.some(({ address, prefix }) => address === vip && (prefix < 32 || vip === host.address))) {
+  if (
+    all.some(
+      ({ address, prefix }) =>
+        address === vip && (prefix < (vip.includes(':') ? 128 : 32) || vip === host.address),
+    )
+  ) {
     const advice = 'Choose another virtual address: pgcm vip ADDRESS';
     throw new PgcmError('refused', `${vip} is a fixed address of ${host.name}. ${advice}`);
   }

@@ -1,5 +1,7 @@
+import { isIPv6 } from 'node:net';
 import { vipPlaces } from '../programs/virtual-address.js';
-import { numberOf, type Assignment } from './network.js';
+import { numberOf } from '../../util/net/networks.js';
+import type { Assignment } from './network.js';
 
 export const KEEPALIVED = '/usr/sbin/keepalived';
 
@@ -21,9 +23,12 @@ const [FIRST_GROUP, GROUPS, ROUTER_IDS] = [160, 80, 255];
  * Hosts with different builds must agree on this function.
  */
 export function channelOf(vip: string): { readonly group: string; readonly routerId: number } {
-  const value = numberOf(vip);
+  const value = Number(BigInt.asUintN(32, numberOf(vip)));
   const group = FIRST_GROUP + (Math.floor(value / ROUTER_IDS) % GROUPS);
-  return { group: `224.0.0.${group}`, routerId: 1 + (value % ROUTER_IDS) };
+  return {
+    group: isIPv6(vip) ? `ff02::${group.toString(16)}` : `224.0.0.${group}`,
+    routerId: 1 + (value % ROUTER_IDS),
+  };
 }
 
 const HEADER = '# Written by pgcm, which overwrites your changes. See docs/vip.md.';
@@ -54,11 +59,15 @@ export function keepalivedConfig({ vip, place, pooledPort, otherPorts }: VipPlan
     script('has_clients', `has-clients ${vip} ${place.address}`, ['interval 2', 'weight 5']),
   ];
   const names = [...[pooledPort, ...otherPorts].map((port) => `port_${port}`), 'has_clients'];
-  // With the prefix length 32, the kernel never chooses the virtual address as the source for another host.
+  // The kernel must not choose the virtual address as the source for another host. With IPv4, the prefix length prevents
+  // that, and with IPv6, the end of the preferred lifetime. VRRP for IPv6 sends from the link-local address.
+  const [version, source, entry] = isIPv6(vip)
+    ? [6, '', `${vip}/128 preferred_lft 0`]
+    : [4, `\n    mcast_src_ip ${place.address}`, `${vip}/32`];
   return `${HEADER}
 global_defs {
     vrrp_version 3
-    vrrp_mcast_group4 ${group}
+    vrrp_mcast_group${version} ${group}
     script_user nobody nogroup
     enable_script_security
     max_auto_priority -1
@@ -67,15 +76,14 @@ global_defs {
 ${scripts.join('\n')}
 vrrp_instance pgcm {
     state BACKUP
-    interface ${place.device}
-    mcast_src_ip ${place.address}
+    interface ${place.device}${source}
     virtual_router_id ${routerId}
     priority 100
     advert_int 1
     higher_prio_send_advert true
     garp_master_refresh 10
     virtual_ipaddress {
-        ${vip}/32
+        ${entry}
     }
     track_script {
 ${names.map((name) => `        ${name}\n`).join('')}    }
@@ -89,7 +97,7 @@ ${HEADER}
 case $1 in
 answers) # ADDRESS PORT
     # On a copy of this machine, ADDRESS leads to the PgBouncer of the original.
-    [ -n "$(ip -4 -oneline address show to "$2/32")" ] || exit 1
+    [ -n "$(ip -oneline address show to "$2")" ] || exit 1
     # Asks for GSSAPI encryption. PgBouncer declines before any login, also while it is paused or full, and logs
     # nothing. A bare connection would not do: the kernel accepts it even if PgBouncer is frozen.
     exec 2>/dev/null 3<>"/dev/tcp/$2/$3" || exit 1
@@ -98,8 +106,8 @@ answers) # ADDRESS PORT
     ;;
 has-clients) # VIRTUAL-ADDRESS OWN-ADDRESS
     # Connections stay in the list for a while after the address has left.
-    [ -n "$(ip -4 -oneline address show to "$2/32")" ] || exit 1
-    ss -Htn state established "src $2 and not dst $2 and not dst $3" | read -r
+    [ -n "$(ip -oneline address show to "$2")" ] || exit 1
+    ss -Htn state established "src [$2] and not dst [$2] and not dst [$3]" | read -r
     ;;
 *) exit 2 ;;
 esac

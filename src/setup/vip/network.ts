@@ -1,11 +1,14 @@
-import { createSocket } from 'node:dgram';
+import { isIPv4 } from 'node:net';
 import { z } from 'zod';
 import { PgcmError } from '../../domain/errors.js';
+import { udpSocketFor } from '../../util/net/own-addresses.js';
+import { baseOf, contains, netmaskOf, numberOf, type Network } from '../../util/net/networks.js';
+import { canonicalHost, isAddress } from '../../domain/address.js';
 import type { Host } from '../host.js';
 import { insist } from '../steps.js';
 import type { System } from '../system.js';
 
-/** An IPv4 address on an interface of this host. */
+/** An address on an interface of this host. */
 export interface Assignment {
   readonly device: string;
   readonly address: string;
@@ -24,26 +27,26 @@ const interfaces = z.array(
 
 /** Unlike `os.networkInterfaces()`, this includes interfaces without a carrier, and does not confuse them with labels. */
 export async function assignments(system: Pick<System, 'run'>): Promise<readonly Assignment[]> {
-  const found = interfaces.parse(JSON.parse(await system.run('ip', ['-json', '-4', 'address', 'show'])));
+  const found = interfaces.parse(JSON.parse(await system.run('ip', ['-json', 'address', 'show'])));
   return found.flatMap(({ ifname: device, flags, addr_info: addresses }) => {
     const hasArp = !flags.includes('NOARP') && !flags.includes('LOOPBACK');
     return addresses.map(({ local, prefixlen }) => ({ device, address: local, prefix: prefixlen, hasArp }));
   });
 }
 
-export const numberOf = (address: string): number =>
-  address.split('.').reduce((sum, part) => sum * 256 + Number(part), 0);
+const networkOf = ({ address, prefix }: Assignment): Network => ({
+  address,
+  netmask: netmaskOf(address, prefix),
+});
 
-const addressOf = (value: number): string => [24, 16, 8, 0].map((bits) => (value >>> bits) & 255).join('.');
+const subnetOf = (one: Assignment): string => `${canonicalHost(baseOf(networkOf(one)))}/${one.prefix}`;
 
-/** The network address and the broadcast address. */
-function bounds({ address, prefix }: Assignment): readonly [number, number] {
-  const size = 2 ** (32 - prefix);
-  const first = Math.floor(numberOf(address) / size) * size;
-  return [first, first + size - 1];
+/** The first address of a subnet is reserved, and with IPv4 also the last. */
+function reservedAs(vip: string, place: Assignment): string | undefined {
+  const offset = numberOf(vip) - numberOf(baseOf(networkOf(place)));
+  if (offset === 0n) return 'network';
+  return isIPv4(vip) && offset === 2n ** BigInt(32 - place.prefix) - 1n ? 'broadcast' : undefined;
 }
-
-const subnetOf = (one: Assignment): string => `${addressOf(bounds(one)[0])}/${one.prefix}`;
 
 export function refusal(vip: string, why: string): PgcmError {
   return new PgcmError('refused', `${vip} cannot be the virtual address: ${why}`);
@@ -55,18 +58,17 @@ export function refusal(vip: string, why: string): PgcmError {
  * @throws PgcmError `refused` if this host cannot have the address
  */
 export function placeFor(vip: string, host: Host, all: readonly Assignment[]): Assignment {
-  const value = numberOf(vip);
-  const own = all.filter(({ address, device }) => address !== vip && device !== 'lo');
+  const own = all.filter(({ address, device }) => address !== vip && device !== 'lo' && isAddress(address));
   const isMember = ({ address }: Assignment): number => Number(address === host.address);
   const [place] = own
-    .filter((one) => bounds(one)[0] <= value && value <= bounds(one)[1])
+    .filter((one) => contains(networkOf(one), vip))
     .sort((one, other) => other.prefix - one.prefix || isMember(other) - isMember(one));
   if (place === undefined) {
     const subnets = [...new Set(own.map(subnetOf))].join(', ') || 'none';
     const advice = 'Choose an unused address in the subnet of the database hosts';
     throw refusal(vip, `it is outside the subnet of ${host.name} (${subnets}). ${advice}`);
   }
-  const reserved = ['network', 'broadcast'][bounds(place).indexOf(value)];
+  const reserved = reservedAs(vip, place);
   if (reserved !== undefined) {
     throw refusal(vip, `it is the ${reserved} address of ${subnetOf(place)}. Choose another address`);
   }
@@ -84,7 +86,7 @@ export function placeFor(vip: string, host: Host, all: readonly Assignment[]): A
 const neighbours = z.array(z.object({ lladdr: z.string().optional(), state: z.array(z.string()) }));
 
 /**
- * Asks with ARP who has an address. Unlike a ping, this finds a host behind a firewall. If nobody answers, the kernel
+ * Asks with ARP or neighbour discovery who has an address. Unlike a ping, this finds a host behind a firewall. If nobody answers, the kernel
  * gives up after 3 s.
  * @returns the MAC address of the owner
  */
@@ -96,11 +98,11 @@ export async function ownerOf(
 ): Promise<string | undefined> {
   const which = ['to', address, 'dev', device];
   // The cache may remember an owner that is gone.
-  await system.run('ip', ['-4', 'neighbour', 'flush', ...which]);
+  await system.run('ip', ['neighbour', 'flush', ...which]);
   let owner: string | undefined;
   let hasAsked = false;
   const isSettled = async (): Promise<boolean> => {
-    const shown = await system.run('ip', ['-json', '-4', 'neighbour', 'show', ...which]);
+    const shown = await system.run('ip', ['-json', 'neighbour', 'show', ...which]);
     const [entry] = neighbours.parse(JSON.parse(shown));
     owner = entry?.lladdr;
     if (owner !== undefined || (hasAsked && entry?.state.includes('FAILED') === true)) return true;
@@ -113,9 +115,9 @@ export async function ownerOf(
   return owner;
 }
 
-/** Sends an empty datagram to the discard port, which makes the kernel send ARP requests. */
+/** Sends an empty datagram to the discard port, which makes the kernel ask for the neighbour. */
 function sendNothing(from: string, to: string): Promise<void> {
-  const socket = createSocket('udp4');
+  const socket = udpSocketFor(to);
   return new Promise<void>((resolve, reject) => {
     const fail = (cause: Error): void =>
       reject(new PgcmError('unavailable', `cannot send a packet from ${from} to ${to}`, { cause }));

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { Socket } from 'node:net';
 import { connect } from 'node:tls';
 import type { Milliseconds } from '../../domain/time.js';
+import { hostAndPort } from '../../domain/address.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 
 export interface VipAnswer {
@@ -36,7 +37,7 @@ export async function askBouncer(
     }
   };
   try {
-    return await runWithDeadline(`${host}:${port}`, within, signal, ask);
+    return await runWithDeadline(hostAndPort(host, port), within, signal, ask);
   } catch (error) {
     if (signal.aborted) throw error;
     return undefined;

@@ -35,6 +35,11 @@ export function overlapOf(first: Network, second: Network): Network | undefined 
     : undefined;
 }
 
+export function numberOf(address: string): bigint {
+  const width = isIP(address) === 4 ? 8n : 16n;
+  return partsOf(address).reduce((sum, part) => (sum << width) + BigInt(part), 0n);
+}
+
 function bitwise(first: string, second: string, combine: (one: number, other: number) => number): string {
   const others = partsOf(second);
   return joined(partsOf(first).map((part, at) => combine(part, others[at] ?? 0)));

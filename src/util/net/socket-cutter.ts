@@ -1,4 +1,4 @@
-import type { Address } from '../../domain/address.js';
+import { hostAndPort, type Address } from '../../domain/address.js';
 import { describeError, hasCode } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
@@ -25,8 +25,7 @@ export class SocketCutter {
 
   /** Kills all connections to `address` on the configured port. Logs the first failure, and never throws. */
   async cut(address: Address, signal: AbortSignal): Promise<void> {
-    const host = address.includes(':') ? `[${address}]` : address;
-    const argv = ['--no-header', '--tcp', '--numeric', '--kill', 'dst', `${host}:${this.#port}`];
+    const argv = ['--no-header', '--tcp', '--numeric', '--kill', 'dst', hostAndPort(address, this.#port)];
     try {
       const { stdout, stderr, status } = await exec('ss', argv, { signal, timeout: TIMEOUT });
       if (status !== 0) {

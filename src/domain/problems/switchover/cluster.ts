@@ -1,4 +1,5 @@
 import { formatDuration } from '../../spans.js';
+import { hostIn } from '../../address.js';
 import type { FoundLock, LockHolder } from '../../stores.js';
 import type { Milliseconds } from '../../time.js';
 import { findings } from '../catalogue.js';
@@ -28,8 +29,7 @@ type SilentEtcd = Record<'urls' | 'unreached' | 'stopped', readonly string[]> & 
 /** A recovery can lose commits, so it is named only if half of the hosts may be gone. */
 function forSilentEtcd({ urls, unreached, stopped, hostsUp }: SilentEtcd): string {
   const down = urls.filter((url) => !unreached.includes(url) && !stopped.includes(url));
-  const at = (some: readonly string[]): string =>
-    some.map((url) => url.replace(/^\w+:\/\/|:\d+$/g, '')).join(', ');
+  const at = (some: readonly string[]): string => some.map(hostIn).join(', ');
   const start = 'systemctl start pgcm-etcd (if you installed etcd yourself: systemctl start etcd)';
   return [
     stopped.length > 0 && `run on ${at(stopped)}: ${start}`,

@@ -16,7 +16,13 @@ const pem = (description: string): z.ZodString => z.string().max(20_000).meta({ 
 export const certificateNames = new StoredRecord<{ readonly names: readonly string[] }>(
   'list of names',
   16_384,
-  object({ names: list(z.string().regex(CERTIFICATE_NAME), MOST_NAMES, 'DNS names and IP addresses.') }),
+  object({
+    names: list(
+      z.union([z.string().regex(CERTIFICATE_NAME), z.ipv6()]),
+      MOST_NAMES,
+      'DNS names and IP addresses.',
+    ),
+  }),
 );
 
 export const caChange = new StoredRecord<CaChange>(

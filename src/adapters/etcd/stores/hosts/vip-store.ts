@@ -22,12 +22,12 @@ export interface VipRecords {
 }
 
 const address = (description: string): z.ZodType<string, string> =>
-  z.union([z.ipv4(), z.literal('')]).meta({ description });
+  z.union([z.ipv4(), z.ipv6(), z.literal('')]).meta({ description });
 
 export const virtualAddress = new StoredRecord<{ readonly address: string }>(
   'virtual address',
   4_096,
-  object({ address: address('The virtual IPv4 address. Empty after `pgcm vip --remove`.') }),
+  object({ address: address('The virtual IP address. Empty after `pgcm vip --remove`.') }),
 );
 
 export const vipReport = new StoredRecord<VipReport>(

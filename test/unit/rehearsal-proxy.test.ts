@@ -14,6 +14,7 @@ import type { VerifiedRoute } from '../../src/proxy/routing/route-applier.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { Latest } from '../../src/util/tasks/latest.js';
 import { FakeLog } from '../fakes/log.js';
+import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { Random } from '../torture/random.js';
 import type { PauseRequest } from '../../src/domain/cluster/switchover.js';
@@ -110,6 +111,21 @@ describe('the rehearsal of a proxy', () => {
     site.answer = () => passed;
     await sleep(10_000, never);
     assert.deepEqual([failures(), site.log.lines.length], [[], 2]);
+  });
+
+  it('logs in to the primary in every third round, unless a standby fails or a switchover asks', async () => {
+    const { site, failures } = startOne();
+    const logins = (name: string): number =>
+      site.knocks.filter(({ member, user }) => member === name && user === 'probe').length;
+    await sleep(300_000, never);
+    const usual = logins('pg01');
+    assert.equal(usual, Math.ceil(logins('pg02') / 3));
+    site.asked.set('now');
+    await sleep(100, never);
+    assert.equal(logins('pg01'), usual + 1);
+    site.answer = (_, user) => (user === 'probe' ? { kind: 'failed', why: 'no' } : passed);
+    await eventually(() => failures().length > 0, { limit: 20_000 });
+    assert.deepEqual(failures(), ['pg01 probe-user', 'pg02 probe-user', 'pg03 probe-user']);
   });
 
   it('takes neither one failed attempt nor a busy minute for a failure, but a server that stays busy', async () => {

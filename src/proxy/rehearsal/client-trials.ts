@@ -7,6 +7,7 @@ import {
   type ProxyTrials,
   type Trial,
 } from '../../domain/checks/rehearsal.js';
+import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { Evidence } from '../../util/net/evidence.js';
 
@@ -21,6 +22,9 @@ interface KnownClient {
   readonly isWanted: boolean;
   readonly refusals: readonly Failure[];
 }
+
+/** Each login adds a line to the primary's log. So while all is well, only every third regular round makes one there. */
+const PRIMARY_LOGIN_LASTS: Milliseconds = 22_000;
 
 type Fault = Pick<Failure, 'why' | 'cause'>;
 
@@ -61,21 +65,34 @@ export class ClientTrials {
   readonly #evidence = new Evidence();
   /** The way that was tried longest ago comes first. */
   readonly #known = new Map<string, KnownClient>();
+  /** The last round in which every login has passed, that at the primary included. */
+  #passed: { readonly primary: Address | undefined; readonly at: Milliseconds } | undefined;
 
   constructor(trials: Pick<ProxyTrials, 'knock' | 'login'>) {
     this.#trials = trials;
   }
 
-  /** @param most how many of the ways to try */
+  /** @param most how many of the ways to try @param isRegular false if a switchover has asked */
   async run(
     targets: readonly TrialTarget[],
     ways: readonly ClientWay[],
     most: number,
     signal: AbortSignal,
+    isRegular = false,
   ): Promise<readonly Failure[]> {
     this.#evidence.keep((key) => targets.some(({ address }) => key.startsWith(`${address} `)));
     const due = this.#due(ways).slice(0, most);
-    const results = await Promise.all(targets.map((target) => this.#tryMember(target, due, signal)));
+    const primary = targets.find(({ isPrimary }) => isPrimary)?.address;
+    const { primary: last, at = -Infinity } = this.#passed ?? {};
+    const spares = isRegular && last === primary && monotonic() - at < PRIMARY_LOGIN_LASTS;
+    const results = await Promise.all(
+      targets.map((target) => this.#tryMember(target, due, !(spares && target.isPrimary), signal)),
+    );
+    if (results.some(({ failure }) => failure !== undefined)) {
+      this.#passed = undefined;
+      // A failure that the primary shares does not count against a standby.
+      if (spares) return this.run(targets, ways, most, signal);
+    } else if (!spares) this.#passed = { primary, at: monotonic() };
     for (const [at, way] of due.entries())
       this.#judge(way, targets, results.map(({ knocks }) => knocks[at])); // oxfmt-ignore
     const failures = results.flatMap(({ failure }) => failure ?? []);
@@ -122,6 +139,7 @@ export class ClientTrials {
   async #tryMember(
     { name: member, address }: TrialTarget,
     ways: readonly ClientWay[],
+    logsIn: boolean,
     signal: AbortSignal,
   ): Promise<{ readonly knocks: readonly Trial[]; readonly failure?: Failure | undefined }> {
     const trials = this.#trials;
@@ -138,7 +156,7 @@ export class ClientTrials {
       if (why !== undefined) return { knocks, failure: { part: 'clients', member, about: '', ...why } };
       if (knocks[at]?.kind === 'busy') break;
     }
-    const { login } = trials;
+    const login = logsIn ? trials.login : undefined;
     const why = login && (await whyFails('login', () => login(address, signal)));
     return { knocks, failure: why && { part: 'clients', member, about: 'probe-user', ...why } };
   }

@@ -143,7 +143,7 @@ export class ProxyRehearser implements Service {
         const tryMembers = async (): Promise<ProxyRehearsal['failures']> =>
           isAfterMove && (await this.#clients.allPass(primary, ways, clients, signal))
             ? []
-            : this.#clients.run(targets, ways, clients, signal);
+            : this.#clients.run(targets, ways, clients, signal, answers === before.answers);
         const found = await Promise.all([trials.own(primary, ways, signal), tryMembers()]);
         const closed = closedButServed(ways.filter(isShut));
         const shut = closed.map((one): Failure => ({ part: 'pool', member: '', ...one }));

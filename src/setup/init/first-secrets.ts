@@ -14,6 +14,7 @@ import type { Existing } from '../takeover/inspect.js';
 import type { InitOptions, FromBackup } from './init-options.js';
 import { inheritanceFile } from '../../adapters/postgres/data/inheritance.js';
 import { platform } from '../../util/this-platform.js';
+import { withKeptPassword } from '../takeover/kept-password.js';
 
 /** The passwords and settings that an earlier `pgcm init` has stored, or new ones. */
 export async function secretsFor(
@@ -76,7 +77,10 @@ async function firstSecrets(
   ];
   if (postgres !== undefined && missing.length === 0) {
     if (existing !== undefined)
-      return { ...newSecrets(postgres, existing.place), takeover: existing.takeover };
+      return withKeptPassword(system, {
+        ...newSecrets(postgres, existing.place),
+        takeover: existing.takeover,
+      });
     const place = await firstPlace(given, postgres);
     return { ...((backup && inherited(backup)) ?? newSecrets(postgres, place)), place };
   }

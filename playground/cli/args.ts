@@ -23,6 +23,8 @@ export interface Arguments {
   readonly keepOnFailure: boolean;
   /** If set, `up` boots full Debian hosts with systemd. With 'installed', it also installs a pgcm cluster on them. */
   readonly hosts: 'installed' | 'empty' | undefined;
+  /** Whether these hosts imitate Rocky Linux. */
+  readonly rhel: boolean;
 }
 
 /** The options of each command, and how many arguments the command takes. Every command also has --name and --help. */
@@ -30,7 +32,7 @@ const commands = {
   up: {
     options: [
       ...['cluster', 'nodes', 'apps', 'agent', 'patroni', 'release', 'timeout', 'keep-on-failure'],
-      ...['installed', 'empty', 'disks'],
+      ...['installed', 'empty', 'rhel', 'disks'],
     ],
     ...{ least: 0, most: 0, usage: 'up' },
   },
@@ -69,6 +71,7 @@ const optionTypes = {
   'keep-on-failure': { type: 'boolean', default: false },
   installed: { type: 'boolean', default: false },
   empty: { type: 'boolean', default: false },
+  rhel: { type: 'boolean', default: false },
   help: { type: 'boolean', short: 'h', default: false },
 } as const;
 
@@ -76,7 +79,7 @@ const optionTypes = {
 const onlyWith = { agent: 'pacemaker', patroni: 'patroni' } as const satisfies Record<string, ClusterName>;
 
 /** The options of `up` that also work with --installed or --empty. */
-const onDebianHosts: readonly string[] = ['name', 'release', 'installed', 'empty', 'disks'];
+const onDebianHosts: readonly string[] = ['name', 'release', 'installed', 'empty', 'disks', 'rhel'];
 
 /**
  * @returns 'help' if the user asked for help
@@ -105,6 +108,8 @@ export function parseArguments(argv: readonly string[]): Arguments | 'help' {
   }
   if (values.installed && values.empty) throw wrong('--installed and --empty exclude each other');
   const hosts = values.installed ? 'installed' : values.empty ? 'empty' : undefined;
+  if (values.rhel && (hosts === undefined || values.release !== undefined || values.disks !== 'keeping'))
+    throw wrong('--rhel needs --installed or --empty, and excludes --release and --disks');
   const useless =
     hosts && tokens.find((token) => token.kind === 'option' && !onDebianHosts.includes(token.name));
   if (useless?.kind === 'option') throw wrong(`--${useless.name} does not work with --${hosts}`);
@@ -124,6 +129,7 @@ export function parseArguments(argv: readonly string[]): Arguments | 'help' {
     json: values.json,
     keepOnFailure: values['keep-on-failure'],
     hosts,
+    rhel: values.rhel,
   };
 }
 

@@ -1,12 +1,19 @@
 /** The commands for a playground of Debian hosts with systemd, on which the pgcm package can be installed. */
 import { PlaygroundError } from '../errors.js';
 import type { Hosts } from '../hosts/hosts.js';
-import { addEmptyHost, bootReadmeHosts, createCluster, readmeHosts } from '../hosts/installed.js';
+import {
+  addEmptyHost,
+  bootReadmeHosts,
+  createCluster,
+  nextAddress,
+  readmeHosts,
+} from '../hosts/installed.js';
 import { createOlderCluster } from '../hosts/postgresql.js';
 import { requireDiskDevices } from '../world/losing-disk.js';
 import type { Arguments } from './args.js';
 import { enter } from './enter.js';
 import { disturb } from './hardware.js';
+import { addRhelHost, bootRhelHosts, imitatesRhel, installCommand, installOnRhel } from '../hosts/rhel.js';
 
 export async function bootHosts(
   args: Arguments,
@@ -15,9 +22,11 @@ export async function bootHosts(
 ): Promise<void> {
   const isInstalled = args.hosts === 'installed';
   if (args.disks === 'losing') requireDiskDevices();
-  const hosts = await bootReadmeHosts({ ...args, isInstalled, log, signal });
+  const options = { ...args, isInstalled, log, signal };
+  const hosts = await (args.rhel ? bootRhelHosts : bootReadmeHosts)(options);
+  if (args.rhel && isInstalled) await installOnRhel(hosts, log);
   if (args.disks === 'losing') await hosts.useLosingDisks();
-  const older = process.env['PGCM_POSTGRESQL'] ?? '';
+  const older = args.rhel ? '' : (process.env['PGCM_POSTGRESQL'] ?? '');
   if (isInstalled && older === '') await createCluster(hosts, log);
   else if (isInstalled) await createOlderCluster(hosts, older, { environment: process.env, log, signal });
   log(`playground '${args.name}' is up`);
@@ -26,11 +35,12 @@ export async function bootHosts(
   const installed = ['exec app1 pgcm status', 'exec pg01 pgcm failover', 'kill pg01'];
   const commands = isInstalled ? installed : ['exec pg01    # a shell on this host'];
   console.log(['Try:', ...[...commands, 'down'].map(command)].join('\n'));
-  if (!isInstalled) {
-    console.log(
-      'Each host has /root/pgcm.deb and /root/pgbouncer.deb. The README shows how to install them.',
-    );
-  }
+  if (isInstalled) return;
+  console.log(
+    args.rhel
+      ? `On a database host, begin with: ${installCommand('pg01')}`
+      : 'Each host has /root/pgcm.deb and /root/pgbouncer.deb. The README shows how to install them.',
+  );
 }
 
 /** @returns the exit status */
@@ -45,6 +55,12 @@ export async function obeyForHosts(hosts: Hosts, args: Arguments): Promise<numbe
     case 'psql':
       return enter(() => hosts.spawn(host, ['runuser', '-u', 'postgres', '--', 'psql', ...rest]));
     case 'add':
+      if (imitatesRhel(hosts)) {
+        const address = await nextAddress(hosts, host);
+        await addRhelHost(hosts, host, address);
+        console.log(`${host} has the address ${address}. Begin there with: ${installCommand(host)}`);
+        return 0;
+      }
       console.log(`${host} has the address ${await addEmptyHost(hosts, host)}. The packages are in /root.`);
       if (hosts.hasLosingDisks('pg01')) await hosts.useLosingDisks();
       return 0;

@@ -54,6 +54,7 @@ Options of \`up\`
                        takes two minutes. The hosts are pg01, pg02, pg03 and app1.
                        With PGCM_POSTGRESQL=15, the cluster gets that older version, so you can try pgcm upgrade.
   --empty              like --installed, but do not install pgcm. The packages are in /root.
+  --rhel               with one of these two: the hosts imitate Rocky Linux, and pgcm comes as an RPM. Needs rpmbuild.
   --disks KIND         keeping (the default) or losing. Losing disks lose unsynced data in \`kill\`, and obey \`disk\`.
                        They need FUSE and loop devices.
   --timeout SECONDS    how long to wait until the cluster works (180)

@@ -26,6 +26,10 @@ export async function debianPackage(): Promise<string> {
   return outputOf('scripts/run.mjs', 'package', '--no-pgbouncer');
 }
 
+export async function rpmPackage(): Promise<string> {
+  return outputOf('scripts/run.mjs', 'package', '--rpm', '--no-pgbouncer');
+}
+
 /** Builds a package of PgBouncer, unless there is an earlier build. @returns the path of the package */
 export async function pgbouncerPackage(variant: 'backport' | 'newest' = 'backport'): Promise<string> {
   return outputOf('scripts/package/pgbouncer/main.mjs', variant);
@@ -81,8 +85,8 @@ export async function bootReadmeHosts(options: ReadmeHostsOptions): Promise<Host
   }
 }
 
-/** Boots one more host, with /root/pgcm.deb and /root/pgbouncer.deb. @returns its address */
-export async function addEmptyHost(hosts: Hosts, name: string): Promise<string> {
+/** The address for one more host. @throws PlaygroundError if it cannot have this name */
+export async function nextAddress(hosts: Hosts, name: string): Promise<string> {
   if (!/^[a-z][a-z0-9-]{0,14}$/.test(name))
     throw new PlaygroundError(
       `'${name}' is not a name for a host. Use up to 15 small letters, digits and -`,
@@ -91,7 +95,12 @@ export async function addEmptyHost(hosts: Hosts, name: string): Promise<string> 
   const taken = await hosts.addresses();
   if (taken.has(name)) throw new PlaygroundError(`there is a host ${name} already`, 2);
   const last = Math.max(0, ...[...taken.values()].map((address) => Number(address.split('.')[3])));
-  const address = `10.0.0.${last + 1}`;
+  return `10.0.0.${last + 1}`;
+}
+
+/** Boots one more host, with /root/pgcm.deb and /root/pgbouncer.deb. @returns its address */
+export async function addEmptyHost(hosts: Hosts, name: string): Promise<string> {
+  const address = await nextAddress(hosts, name);
   const packages = { pgcm: await debianPackage(), pgbouncer: await pgbouncerPackage() };
   await hosts.up(name, address);
   for (const [one, file] of Object.entries(packages)) await hosts.copy(file, name, `/root/${one}.deb`);

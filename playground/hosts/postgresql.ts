@@ -27,13 +27,28 @@ export async function createOlderCluster(
 
 /** Puts conda-forge's build of that version beside Debian's, on the database hosts. */
 export async function addPostgresql(hosts: Hosts, version: string, request: CondaRequest): Promise<void> {
+  const target = `/usr/lib/postgresql/${version}`;
+  await unpackPostgresql(
+    hosts,
+    DATABASE_HOSTS,
+    `mkdir ${target} && tar -xf files.tar -C ${target}`,
+    version,
+    request,
+  );
+}
+
+/** Runs a command on these hosts, while /root/files.tar has conda-forge's build of that version. */
+export async function unpackPostgresql(
+  hosts: Hosts,
+  names: readonly string[],
+  command: string,
+  version: string,
+  request: CondaRequest,
+): Promise<void> {
   const prefix = await installFromCondaForge('postgresql', version, request);
   if (prefix === undefined) throw new PlaygroundError(`PostgreSQL ${version} needs micromamba in PATH`);
   const patient = { timeoutMs: 300_000, signal: request.signal };
-  const [folder, target] = [
-    mkdtempSync(join(tmpdir(), 'pgcm-postgresql-')),
-    `/usr/lib/postgresql/${version}`,
-  ];
+  const folder = mkdtempSync(join(tmpdir(), 'pgcm-postgresql-'));
   try {
     const file = join(folder, 'files.tar');
     await runChecked(
@@ -41,9 +56,9 @@ export async function addPostgresql(hosts: Hosts, version: string, request: Cond
       ['--create', '--file', file, '--directory', prefix, 'bin', 'lib', 'share'],
       patient,
     );
-    for (const name of DATABASE_HOSTS) {
+    for (const name of names) {
       await hosts.copy(file, name, '/root/files.tar');
-      await hosts.check(name, `mkdir ${target} && tar -xf files.tar -C ${target} && rm files.tar`, patient);
+      await hosts.check(name, `${command} && rm files.tar`, patient);
     }
   } finally {
     rmSync(folder, { recursive: true });

@@ -1,5 +1,5 @@
-// `npm run package`: builds the Debian package of pgcm. The folder package/ contains the Debian control file and the
-// maintainer scripts.
+// `npm run package`: builds the .deb and the RPM of pgcm. The folder package/ contains the control file, the spec file and
+// the maintainer scripts.
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -15,15 +15,16 @@ import { backport } from './pgbouncer/backport.mjs';
 import { newest } from './pgbouncer/newest.mjs';
 import { providePgbouncer } from './pgbouncer/provide.mjs';
 import { addToRepository } from './repository.mjs';
-import { run } from './run.mjs';
+import { makeRpm, rpmArchitectures } from './rpm/build.mjs';
+import { isInstalled, run } from './run.mjs';
 import { signingKey } from './signing-key.mjs';
 import { dateOfCheckout, packageVersion } from './version.mjs';
 
 export const packageHelp = `Usage: npm run package -- [--arch ${Object.keys(architectures).join('|')}] [--local-node] [--no-pgbouncer]
-                          [--supported-node] [--repository FOLDER --key KEY [FILE.deb]...]
+                          [--rpm] [--supported-node] [--repository FOLDER --key KEY [FILE.deb]...]
 
 Builds dist/pgcm_VERSION_ARCH.deb, and prints the path of this file. If nothing has changed since the last run, the
-package is not built again.
+package is not built again. If rpmbuild is installed, it also builds dist/pgcm-VERSION.x86_64.rpm or .aarch64.rpm.
 
 The package includes Node.js. If micromamba is installed, it downloads Node.js from conda-forge. Otherwise the package
 gets the Node.js that runs this command. For another architecture, and for a repository, the official release is downloaded
@@ -41,7 +42,8 @@ command says why, and its exit status is still 0.
   --local-node    use the Node.js that runs this command, and download none
   --supported-node
                   fail unless the package gets a Node.js with security support, and etcd. The default is a warning
-  --no-pgbouncer  build only pgcm's package, and look for no newer etcd than an earlier download
+  --no-pgbouncer  build only pgcm's .deb, and look for no newer etcd than an earlier download
+  --rpm           build only the RPM, and print its path
   --repository FOLDER
                   add the packages to the signed apt repository in FOLDER, or create it, and print its path. This looks
                   for a newer Node.js, and fails without etcd, or PgBouncer for Debian 12. With FILE.deb, it adds
@@ -62,6 +64,7 @@ const sources = [
   'dist/pgcm',
   'dist/scripts/manual',
   'dist/scripts/package',
+  'dist/src/domain/platform',
   'docs',
   'package',
   'proto',
@@ -89,11 +92,24 @@ export async function buildPackage(args) {
 }
 
 async function buildFiles(options) {
+  if (options.onlyRpm) return buildPgcm(options, 'rpm');
   const deb = await buildPgcm(options);
   if (options.withPgbouncer) {
+    await tryRpm(options);
     for (const variant of [backport, newest]) tryPgbouncer(variant, options.architecture);
   }
   return deb;
+}
+
+/** A failure is only reported, because the .deb is complete. */
+async function tryRpm(options) {
+  if (!isInstalled('rpmbuild')) return say('to build an RPM too, first run: apt install rpm');
+  try {
+    say(`the RPM is in ${await buildPgcm({ ...options, withPgbouncer: false }, 'rpm')}`);
+  } catch (error) {
+    if (!(error instanceof Problem)) throw error;
+    for (const line of ['the RPM could not be built:', ...error.lines]) say(line);
+  }
 }
 
 async function buildRepository(options) {
@@ -111,13 +127,20 @@ function pgbouncersForRepository({ architecture, withPgbouncer }) {
   return [buildPgbouncer(backport, architecture), tryPgbouncer(newest, architecture)].filter(Boolean);
 }
 
-async function buildPgcm({ architecture, isLocal, mustBeSupported, repository, withPgbouncer }) {
+async function buildPgcm(
+  { architecture, isLocal, mustBeSupported, repository, withPgbouncer },
+  format = 'deb',
+) {
   prepare(false);
   const { version } = JSON.parse(readFileSync(inRepository('package.json'), 'utf8'));
   const cache = inRepository('dist', 'package');
   // The functions that generate the help, the manual page and the shell completions.
   const texts = await import(compiled('scripts/package/texts'));
-  const deb = inRepository('dist', `pgcm_${version}_${architecture}.deb`);
+  const names = {
+    deb: `pgcm_${version}_${architecture}.deb`,
+    rpm: `pgcm-${version}.${rpmArchitectures[architecture]}.rpm`,
+  };
+  const file = inRepository('dist', names[format]);
   withLock(
     () => say('waiting until another command has finished preparing this checkout'),
     () => {
@@ -138,10 +161,10 @@ async function buildPgcm({ architecture, isLocal, mustBeSupported, repository, w
         looksForUpdate: looksForUpdate || withPgbouncer,
         isRequired: looksForUpdate || mustBeSupported,
       });
-      buildIfChanged(deb, { architecture, version, cache, node, etcd, texts });
+      buildIfChanged(file, { format, architecture, version, cache, node, etcd, texts });
     },
   );
-  return deb;
+  return file;
 }
 
 function buildPgbouncer(variant, architecture) {
@@ -167,6 +190,7 @@ function optionsOf(args) {
     'local-node': { type: 'boolean', default: false },
     'supported-node': { type: 'boolean', default: false },
     'no-pgbouncer': { type: 'boolean', default: false },
+    rpm: { type: 'boolean', default: false },
     repository: { type: 'string' },
     key: { type: 'string' },
   };
@@ -180,8 +204,10 @@ function optionsOf(args) {
       throw new Error(`--arch: '${architecture}' is not ${Object.keys(architectures).join(' or ')}`);
     if ((repository ?? key ?? positionals[0]) !== undefined && !(repository && key))
       throw new Error('a repository needs both --repository FOLDER and --key KEY');
+    if (values.rpm && repository) throw new Error('an apt repository cannot have an RPM');
     return {
       architecture,
+      onlyRpm: values.rpm,
       isLocal: values['local-node'],
       mustBeSupported: values['supported-node'],
       withPgbouncer: !values['no-pgbouncer'],
@@ -194,25 +220,27 @@ function optionsOf(args) {
   }
 }
 
-function buildIfChanged(deb, request) {
-  const { architecture, cache, node, etcd } = request;
-  const stamp = join(cache, `built-${architecture}`);
+function buildIfChanged(file, request) {
+  const { format, architecture, cache, node, etcd } = request;
+  const stamp = join(cache, `built-${stageOf(format, architecture)}`);
   const inputs = [
     ...sources.flatMap((folder) => filesBelow(inRepository(folder))),
     ...sourceFiles.map((file) => inRepository(file)),
   ];
   const wanted = hashOf(inputs, node.description, node.builtAt?.toISOString() ?? '', etcd.version ?? '');
-  if (existsSync(deb) && existsSync(stamp) && readFileSync(stamp, 'utf8') === wanted) return;
+  if (existsSync(file) && existsSync(stamp) && readFileSync(stamp, 'utf8') === wanted) return;
   mkdirSync(cache, { recursive: true });
   rmSync(stamp, { force: true });
-  timed(`package: ${basename(deb)}`, () => build(deb, request));
+  timed(`package: ${basename(file)}`, () => build(file, request));
   writeFileSync(stamp, wanted);
   giveToOwner(inRepository('dist'));
 }
 
-function build(deb, { architecture, cache, version: release, texts, node, etcd }) {
+const stageOf = (format, architecture) => (format === 'rpm' ? rpmArchitectures[architecture] : architecture);
+
+function build(file, { format, architecture, cache, version: release, texts, node, etcd }) {
   // The staging directory. It has the same layout as the installed package.
-  const root = join(cache, architecture);
+  const root = join(cache, stageOf(format, architecture));
   rmSync(root, { recursive: true, force: true });
   const date = dateOfCheckout();
   const { id } = JSON.parse(readFileSync(inRepository('dist/pgcm/build.json'), 'utf8'));
@@ -221,18 +249,20 @@ function build(deb, { architecture, cache, version: release, texts, node, etcd }
   const parts = [...partsOfNode, ...etcd.addTo(join(root, home)), ...addProgram(join(root, home))];
   addSystemFiles(root);
   addDocuments(root, { version, date, parts, texts });
+  // All files get the date of the checkout, which makes the build reproducible.
+  const environment = { SOURCE_DATE_EPOCH: String(date.getTime() / 1000) };
+  if (format === 'rpm') return makeRpm(root, file, { version, architecture, texts, environment });
   addControl(root, {
+    platform: texts.debian,
     version,
     architecture,
     depends: withoutImplied([...depends, ...etcd.depends]),
     recommends: etcd.recommends,
   });
   setModes(root);
-  // All files get the date of the checkout, which makes the build reproducible.
-  const environment = { SOURCE_DATE_EPOCH: String(date.getTime() / 1000) };
   // lintian allows only xz and gzip. -z0 is the fastest level of xz. Higher levels save at most 6 MB, and take up to
   // six times as long.
-  run('dpkg-deb', ['--root-owner-group', '-Zxz', '-z0', '--build', root, deb], environment);
+  run('dpkg-deb', ['--root-owner-group', '-Zxz', '-z0', '--build', root, file], environment);
 }
 
 /** Keeps only the highest demand on the C library. */

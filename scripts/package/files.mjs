@@ -1,4 +1,4 @@
-// Builds the directory tree of the Debian package.
+// Builds the directory tree of the .deb. The RPM begins with the same one.
 import { createHash } from 'node:crypto';
 import {
   chmodSync,
@@ -74,7 +74,7 @@ export function addDocuments(root, { version, date, parts, texts }) {
 }
 
 /** Adds the files for dpkg: the control file, the maintainer scripts and the checksums. */
-export function addControl(root, { version, architecture, depends, recommends }) {
+export function addControl(root, { version, architecture, depends, recommends, platform }) {
   const files = filesBelow(root).filter((file) => lstatSync(file).isFile());
   const bytes = files.reduce((sum, file) => sum + statSync(file).size, 0);
   const size = String(Math.ceil(bytes / 1024));
@@ -84,11 +84,9 @@ export function addControl(root, { version, architecture, depends, recommends })
     depends: depends.join(', '),
     recommends: recommends.map((name) => `, ${name}`).join(''),
     size,
-    ...ownUnits(),
   };
   for (const name of ['control', 'preinst', 'postinst', 'prerm', 'postrm', 'triggers']) {
-    const text = templateOf(name).replace(/@(\w+)@/g, (_, key) => values[key]);
-    write(join(root, 'DEBIAN', name), text);
+    write(join(root, 'DEBIAN', name), filledIn(name, platform, values));
   }
   const isSetting = (file) => file.startsWith(join(root, 'etc/'));
   write(
@@ -122,11 +120,23 @@ function ownUnits() {
   };
 }
 
+/** A file of package/, with the words between at signs replaced. */
+export function filledIn(name, platform, more = {}) {
+  const values = {
+    ...ownUnits(),
+    platform: platform.name,
+    pgbouncer: platform.pgbouncer,
+    postgresRoots: platform.postgresRoot('*'),
+    ...more,
+  };
+  return templateOf(name).replace(/@(\w+)@/g, (_, key) => values[key]);
+}
+
 function templateOf(name) {
   return readFileSync(inRepository('package', name), 'utf8');
 }
 
-function write(path, content) {
+export function write(path, content) {
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, content);
 }
@@ -142,7 +152,7 @@ export function setModes(folder) {
 }
 
 function isProgram(path) {
-  return /\/(bin\/(pgcm|node)|etcd\/etcd|DEBIAN\/(pre|post)(inst|rm)|system-generators\/.+|resource\.d\/pgcm\/postgresql)$/.test(
+  return /\/(bin\/(pgcm|node)|etcd\/etcd|(DEBIAN|pgcm\/scripts)\/(pre|post)(inst|rm)|system-generators\/.+|resource\.d\/pgcm\/postgresql)$/.test(
     path,
   );
 }

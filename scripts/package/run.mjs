@@ -5,6 +5,7 @@ import { Problem } from '../lib/problem.mjs';
 const installation = {
   'apt-get': 'build on Debian or Ubuntu',
   gpg: 'apt install gnupg',
+  rpmbuild: 'apt install rpm',
   readelf: 'apt install binutils',
 };
 
@@ -22,6 +23,7 @@ export function run(program, args, environment = {}, folder = process.cwd()) {
     cwd: folder,
     timeout: 30 * 60_000,
     encoding: 'utf8',
+    maxBuffer: 2 ** 26,
     env: { ...process.env, ...environment },
     stdio: ['ignore', 'pipe', 'pipe'],
   });

@@ -44,6 +44,7 @@ import { worldReadable } from '../system.js';
 import { memberLogin } from '../roles/own-login.js';
 import { isSetUp, takeOwnRole } from '../roles/own-role.js';
 import { asProxy } from '../roles/primary-login.js';
+import { requireOpenPorts } from '../packaging/host-rules.js';
 
 /**
  * The steps of `pgcm init`. They create a cluster with this host as its first member.
@@ -67,6 +68,7 @@ export async function initSteps(
   );
   if (remarks !== '') tell?.(remarks);
   const { port } = secrets.place;
+  await requireOpenPorts(system, host, { hasEtcd: externalEtcd === undefined, postgres: port });
   const endpoints = [clientUrl(host.address)];
   const { dataDirectory } = secrets.place;
   // Data from a takeover or a backup keeps its settings, also if a second run lacks the flag.

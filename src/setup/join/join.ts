@@ -43,6 +43,7 @@ import { appLogin, memberLogin } from '../roles/own-login.js';
 import { takeOwnRole, takeSharedLogin } from '../roles/own-role.js';
 import { asProxy } from '../roles/primary-login.js';
 import { platform } from '../../util/this-platform.js';
+import { requireOpenPorts } from '../packaging/host-rules.js';
 
 export interface JoinOptions extends InitOptions {
   /** The existing database host that receives the join request: `pg01` in `pgcm join pg01`. */
@@ -109,6 +110,10 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
         const request = { kind: 'database', postgres: await installedPostgres(), etcd, wantsTree: true };
         cluster = await askToJoin(given, request, databaseAnswer);
         note(await requireVersions(system, { postgres: cluster.secrets.postgres }, 'existing'));
+        await requireOpenPorts(system, host, {
+          hasEtcd: externalEtcd === undefined,
+          postgres: cluster.secrets.place.port,
+        });
         await requireFilesElsewhere(cluster, via);
         needsPlace = given.takeOver === undefined && !(await isSettled(system));
         if (needsPlace) await requirePlace(given, cluster.secrets);

@@ -14,6 +14,7 @@ import { leaveEtcd } from '../leave/leave.js';
 import { places } from '../places.js';
 import type { Step } from '../steps.js';
 import { worldReadable, type System } from '../system.js';
+import { requireOpenPorts } from '../packaging/host-rules.js';
 
 /** A witness runs only etcd, so that two database hosts survive the loss of one host. */
 
@@ -31,6 +32,7 @@ export function witnessSteps(given: JoinOptions, note: (text: string) => void): 
       what: `ask ${via} to admit this host`,
       run: async () => {
         const etcd = await requireEtcd(system);
+        await requireOpenPorts(system, host, { hasEtcd: true });
         const request = { kind: 'database', isWitness: true, postgres: await installedPostgres(), etcd };
         const answer = await askToJoin(given, request, databaseAnswer);
         ({ endpoints } = answer);

@@ -13,6 +13,7 @@ import type { InitOptions } from '../init/init-options.js';
 import { places, ports } from '../places.js';
 import { onlyPostgres, type System } from '../system.js';
 import { platform } from '../../util/this-platform.js';
+import { platforms } from '../../domain/platform/platforms.js';
 
 /** Checks and prepares the data directory and the port of a server that pgcm creates or copies. */
 
@@ -73,6 +74,13 @@ export async function requireDataFolder(
   const refusal = (why: string): PgcmError =>
     new PgcmError('refused', `${name} cannot keep its data in ${dataDirectory}, because ${why}`);
   await requireMounted(name, dataDirectory, (path) => system.read(path));
+  const foreign = Object.values(platforms).find(
+    (one) => one !== platform && isWithin(dataDirectory, one.postgresHome),
+  );
+  if (volume === undefined && foreign !== undefined && !(await system.exists(foreign.postgresHome)))
+    throw refusal(
+      `that is a directory of another Linux, ${foreign.name}. Use the same one on all database hosts`,
+    );
   if (volume === undefined) return;
   const [real, own] = [await resolved(dataDirectory), await volumeOf(dataDirectory)];
   const nearest = await nearestExisting(real);

@@ -11,6 +11,7 @@ import { giveUpVip, VIP_UNIT, vipPlaces } from '../programs/virtual-address.js';
 import { checkScript, KEEPALIVED, keepalivedConfig, unitSettings, type VipPlan } from './keepalived.js';
 import { assignments, placeFor } from './network.js';
 import { platform } from '../../util/this-platform.js';
+import { requireVipAllowed } from '../packaging/host-rules.js';
 
 export interface Follower {
   readonly system: Pick<System, 'run' | 'succeeds' | 'read' | 'write' | 'enable'>;
@@ -54,9 +55,9 @@ export async function followVip(given: Follower): Promise<void> {
 }
 
 /** @throws PgcmError `refused` */
-export async function requireKeepalived(system: Pick<System, 'succeeds'>, { name }: Host): Promise<void> {
-  if (await system.succeeds('test', ['-x', KEEPALIVED])) return;
-  const advice = `Run on ${name}: ${platform.commands.install('keepalived')}`;
+export async function requireKeepalived(system: Pick<System, 'succeeds' | 'run'>, host: Host): Promise<void> {
+  if (await system.succeeds('test', ['-x', KEEPALIVED])) return requireVipAllowed(system, host);
+  const advice = `Run on ${host.name}: ${platform.commands.install('keepalived')}`;
   throw new PgcmError('refused', `a virtual address needs keepalived, which is not installed. ${advice}`);
 }
 

@@ -34,10 +34,10 @@ async function admitter(system: Firewall, { field, rules }: Zone): Promise<(traf
   const inRules = (pattern: RegExp): string[] => rules.flatMap((rule) => pattern.exec(rule)?.[1] ?? []);
   const ports = [
     ...field('ports'),
-    ...inRules(/ port port="([\d-]+)" protocol="tcp"/).map((one) => `${one}/tcp`),
+    ...inRules(/\sport\s+port="([\d-]+)"\s+protocol="tcp"/).map((one) => `${one}/tcp`),
   ];
-  const protocols = [...field('protocols'), ...inRules(/protocol value="(\w+)"/)];
-  for (const name of [...field('services'), ...inRules(/service name="([^"]+)"/)]) {
+  const protocols = [...field('protocols'), ...inRules(/protocol\s+value="(\w+)"/)];
+  for (const name of [...field('services'), ...inRules(/service\s+name="([^"]+)"/)]) {
     const service = parse(await system.run('firewall-cmd', ['--permanent', `--info-service=${name}`]));
     ports.push(...service.field('ports'));
     protocols.push(...service.field('protocols'));

@@ -11,6 +11,11 @@ import {
   withNetworks,
   withSecondLogin,
 } from '../../src/adapters/postgres/databases/rules.js';
+import { planRotation } from '../../src/adapters/postgres/databases/plans.js';
+import type { SurveyedRole } from '../../src/adapters/postgres/databases/survey.js';
+import { ignoresRules, requireRuleChecks } from '../../src/cli/database/hosts.js';
+import { requireSameRules } from '../../src/cli/database/same-rules.js';
+import type { ProxyState } from '../../src/domain/cluster/switchover.js';
 import type { CommandContext } from '../../src/cli/context.js';
 import { appendPasswords } from '../../src/util/files/password-file.js';
 import { announce } from '../../src/cli/database/results.js';
@@ -45,6 +50,13 @@ describe('the rules of a service', () => {
     assert.deepEqual(moved, rotated.with(1, admitting('fd00::/8', `${ROLES},shop_app_2`)));
   });
 
+  it('cover the second logins from a rotation that found no rule', () => {
+    const logins = ['shop_app_2', 'till_app_2'];
+    const rules = withNetworks([BROAD], 'shop', ['10.1.0.0/16'], ['10.0.0.4'], logins);
+    assert.deepEqual(rules, withSecondLogin(limited, 'shop_app', 'shop_app_2'));
+    assert.deepEqual(withNetworks(rules, 'shop', ['10.1.0.0/16'], [], logins), rules);
+  });
+
   it('follow the hosts, but drop one only if all others are known', () => {
     const joined = withClusterHosts(limited, ['10.0.0.5'], false);
     assert.deepEqual(joined, limited.toSpliced(2, 0, admitting('10.0.0.5 255.255.255.255')));
@@ -66,6 +78,66 @@ describe('the rules of a service', () => {
     assert.deepEqual(withSecondLogin(['host  app  x, "app"  all  reject # app'], 'app', 'app_2'), [
       'host  app  x, "app",app_2  all  reject # app',
     ]);
+  });
+});
+
+describe('a limit to a network', () => {
+  const reporting = (value: string): Pick<ProxyState, 'pools'> => ({
+    pools: { lacks: [], template: [{ name: 'auth_type', value }] },
+  });
+
+  it('does not hold on a PgBouncer that checks only passwords, even if its host has its own role', () => {
+    const types = ['scram-sha-256', 'md5', 'hba', 'cert'];
+    for (const state of ['shared', 'own'] as const)
+      assert.deepEqual(
+        types.filter((type) => ignoresRules({ state }, reporting(type))),
+        ['scram-sha-256', 'md5'],
+      );
+  });
+
+  it('holds on a host that is down, or has 0.6.0, only after pgcm update-setup', () => {
+    for (const proxy of [undefined, {}])
+      assert.deepEqual(
+        [ignoresRules({ state: 'shared' }, proxy), ignoresRules({ state: 'own' }, proxy)],
+        [true, false],
+      );
+  });
+
+  it('is refused while it would not hold on a host', () => {
+    const closed = { name: 'pg01', ignoresRules: false };
+    requireRuleChecks([closed]);
+    assert.throws(() => requireRuleChecks([closed, { name: 'pg02', ignoresRules: true }]), {
+      code: 'refused',
+      message: /^(?!.*pg01).*pg02/,
+    });
+  });
+});
+
+describe('a rotation', () => {
+  const role = { name: 'ann', madeAs: null, logsIn: true, isSystem: false, isExpired: false } as SurveyedRole;
+  const check = (...texts: readonly string[]): void => {
+    const rules = texts.map((text, at) => {
+      const [type = '', users = '', method = ''] = text.split(' ');
+      const origin = { address: 'all', netmask: '', isInSpec: false };
+      return { line: at + 1, type, databases: ['all'], users: users.split(','), method, ...origin };
+    });
+    requireSameRules(
+      planRotation('ann', [role]),
+      { rules, rulesFile: 'pg_hba.conf', databases: [] },
+      () => true,
+    );
+  };
+
+  it('is refused if the new login would need only a password where the role needs more', () => {
+    for (const method of ['cert', 'ldap', 'gss', 'reject'])
+      assert.throws(() => check(`hostssl ann ${method}`, 'hostssl all scram-sha-256'), { code: 'refused' });
+    assert.throws(() => check('local ann peer', 'local all md5'), { code: 'refused' });
+  });
+
+  it('ignores such a rule if it names both logins, or hides no rule for passwords', () => {
+    check('hostssl ann,ann_2 cert', 'hostssl all scram-sha-256');
+    check('hostssl all scram-sha-256', 'host ann ldap');
+    check('local ann peer', 'local all peer', 'hostssl all scram-sha-256');
   });
 });
 

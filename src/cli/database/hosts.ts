@@ -3,6 +3,7 @@ import { isServed, type HostLogin } from '../../domain/cluster/host-logins.js';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { PASSWORD_TYPES } from '../../setup/programs/bouncer-rules.js';
 import { externalEtcdSettings } from '../../setup/programs/external-etcd.js';
 import type { EtcdAccess } from '../../setup/programs/roster.js';
 import { commandToServe } from '../../setup/roles/left-out.js';
@@ -19,6 +20,7 @@ export interface BouncerHost {
   readonly login: HostLogin;
   /** Undefined while its proxy is down. */
   readonly proxy: string | undefined;
+  readonly ignoresRules: boolean;
 }
 
 /** A switchover's pause delays the copy. */
@@ -41,18 +43,46 @@ export async function bouncerHosts(run: DatabaseRun): Promise<readonly BouncerHo
     registry.seen(signal),
     registry.list(signal),
   ]);
-  const running = new Set(proxies.map(({ id }) => id));
-  const named = seen.filter(({ id }) => running.has(id));
+  const running = new Map(proxies.map((one) => [one.id, one]));
   return logins
     .filter(({ state }) => state !== 'left')
-    .map((login) => ({
-      name: hostNameOf(login),
-      login,
-      proxy: named.find(({ id, member }) => isLoginOf(login, member || id))?.id,
-    }));
+    .map((login) => {
+      const own = seen.filter(({ id, member }) => isLoginOf(login, member || id));
+      const [proxy] = own.flatMap(({ id }) => running.get(id) ?? []);
+      // A host whose proxy has never run has no PgBouncer yet.
+      const isOpen = own.length > 0 && ignoresRules(login, proxy);
+      return { name: hostNameOf(login), login, proxy: proxy?.id, ignoresRules: isOpen };
+    });
 }
 
-const listed = (hosts: readonly BouncerHost[]): string => hosts.map(({ name }) => name).join(', ');
+/**
+ * Whether a host's PgBouncers admit a client by its password alone, as before `pgcm update-setup`. If its proxy is down,
+ * or does not report its template, the host's own role shows that this command has run there.
+ */
+export function ignoresRules(
+  { state }: Pick<HostLogin, 'state'>,
+  proxy: Pick<ProxyState, 'pools'> | undefined,
+): boolean {
+  const type = proxy?.pools?.template.find(({ name }) => name === 'auth_type')?.value;
+  return type === undefined ? state !== 'own' : PASSWORD_TYPES.includes(type);
+}
+
+const listed = (hosts: readonly Pick<BouncerHost, 'name'>[]): string =>
+  hosts.map(({ name }) => name).join(', ');
+
+/**
+ * PostgreSQL admits each host's PgBouncers to a limited service. So only they can refuse a client from another network.
+ * @throws PgcmError `refused` if those of a host would not
+ */
+export function requireRuleChecks(hosts: readonly Pick<BouncerHost, 'name' | 'ignoresRules'>[]): void {
+  const open = hosts.filter((one) => one.ignoresRules);
+  if (open.length === 0) return;
+  throw new PgcmError(
+    'refused',
+    `--network would not hold, because the PgBouncers of ${listed(open)} do not check the addresses of their clients. ` +
+      'First run on the primary, and then there: pgcm update-setup',
+  );
+}
 
 /** Says which hosts do not serve these ordinary roles, and how to change that. */
 export function unservedNotes(hosts: readonly BouncerHost[], roles: readonly string[]): readonly string[] {

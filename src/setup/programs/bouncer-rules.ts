@@ -21,9 +21,12 @@ export async function surroundingsOf(
   return { aliases: aliasesIn(template), interfaces: ownInterfaces(), containers };
 }
 
+/** The values of auth_type with which PgBouncer checks a password, and no rule. */
+export const PASSWORD_TYPES: readonly string[] = ['scram-sha-256', 'md5'];
+
 /** How a template admits clients: by pgcm's copy of the rules, by a password alone, or in the site's own, maybe stricter way. */
 export function admissionIn(template: string): 'rules' | 'password' | 'own' {
   const { auth_type: type = 'md5', auth_hba_file: file } = settingsOf(template);
   if (type === 'hba' && file === places.bouncerRules) return 'rules';
-  return ['scram-sha-256', 'md5'].includes(type) ? 'password' : 'own';
+  return PASSWORD_TYPES.includes(type) ? 'password' : 'own';
 }

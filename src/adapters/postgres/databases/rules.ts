@@ -1,6 +1,6 @@
 import { escapeIdentifier as quoteName } from 'pg';
 import { withRoleNames } from '../../../domain/cluster/host-logins.js';
-import { rolesOfService } from '../../../domain/cluster/services.js';
+import { rolesOfService, secondLoginOf } from '../../../domain/cluster/services.js';
 import { contains, netmaskOf, wholeAddress } from '../../../util/net/networks.js';
 
 /**
@@ -68,14 +68,20 @@ function hostRules(lead: string, networks: readonly string[], hosts: readonly st
     .map((host) => `${lead} ${host} ${wholeAddress(host).netmask} scram-sha-256`);
 }
 
-/** Admits the roles of a service only to its database, and only from these networks and the cluster's hosts. */
+/**
+ * Admits the roles of a service only to its database, and only from these networks and the cluster's hosts.
+ * @param secondLogins those that exist. The present rules lack one if the service had none during its rotation.
+ */
 export function withNetworks(
   rules: readonly string[],
   name: string,
   networks: readonly string[],
   hosts: readonly string[],
+  secondLogins: readonly string[] = [],
 ): readonly string[] {
-  const roles = rolesIn(rules, name);
+  const own = rolesOfService(name).map(secondLoginOf);
+  const further = own.filter((login) => secondLogins.includes(login));
+  const roles = [...new Set([...rolesIn(rules, name).split(','), ...further])].join();
   const lead = `hostssl ${name} ${roles}`;
   return replaced(rules, name, [
     ...networks.map((network) => `${lead} ${network} scram-sha-256`),

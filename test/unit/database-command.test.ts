@@ -13,6 +13,7 @@ import {
 } from '../../src/adapters/postgres/databases/rules.js';
 import { planRotation } from '../../src/adapters/postgres/databases/plans.js';
 import type { SurveyedRole } from '../../src/adapters/postgres/databases/survey.js';
+import { run } from '../../src/cli/database/database.js';
 import { ignoresRules, requireRuleChecks } from '../../src/cli/database/hosts.js';
 import { requireSameRules } from '../../src/cli/database/same-rules.js';
 import type { ProxyState } from '../../src/domain/cluster/switchover.js';
@@ -101,6 +102,15 @@ describe('a limit to a network', () => {
         [ignoresRules({ state: 'shared' }, proxy), ignoresRules({ state: 'own' }, proxy)],
         [true, false],
       );
+  });
+
+  it('is refused if it is empty, as from an unset variable', async () => {
+    const config = { network: [], 'cluster-manager': 'pacemaker' };
+    const context = { words: ['add', 'shop'], flags: new Map([['network', ['']]]), config };
+    await assert.rejects(run(context as unknown as CommandContext<'database'>), {
+      code: 'usage',
+      message: /--network/,
+    });
   });
 
   it('is refused while it would not hold on a host', () => {

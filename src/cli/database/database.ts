@@ -28,13 +28,20 @@ export const run: Command<'database'> = async (context) => {
 };
 
 /** @throws PgcmError `usage` */
-function actionOf({ words = [] }: CommandContext<'database'>): (run: DatabaseRun) => Promise<number> {
+function actionOf({
+  words = [],
+  config,
+  flags,
+}: CommandContext<'database'>): (run: DatabaseRun) => Promise<number> {
   const [action, ...names] = words;
   switch (action) {
     case 'add': {
       requireWords(names, [1, Infinity], 'pgcm database add NAME...');
       const why = names.map(whyNoServiceName).find((one) => one !== undefined);
       if (why !== undefined) throw new PgcmError('usage', why);
+      // An unset variable in a script must not leave the database open to all networks.
+      if (flags?.has('network') === true && config.network.length === 0)
+        throw new PgcmError('usage', '--network is empty. Name a network, or leave the option out');
       return (opened) => add(opened, [...new Set(names)]);
     }
     case 'list':

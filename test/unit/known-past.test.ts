@@ -248,6 +248,16 @@ describe("an older copy of etcd's data", () => {
     });
   }
 
+  it('is noticed if it has no claim yet, and gives a timeline out again only after other writes', async () => {
+    const last = promoted(record, 'pg02');
+    const now = promoted({ ...record, counter: last.counter }, 'pg03');
+    assert.deepEqual([whyOlder(now, seenIn(last)), now.timeline], [undefined, last.timeline]);
+    const { wal, examine } = returning(last.timeline, last);
+    wal.comparison = { twin: last.timeline, missing: commits(5) };
+    assert.equal((await examine(now)).kind, 'kept');
+    assert.deepEqual(wal.compared, [[last.timeline, true]]);
+  });
+
   it('is never suspected within one line of records', () => {
     const line = [record];
     for (let i = 0; i < 30; i += 1) {

@@ -52,7 +52,9 @@ export function strangeClaim(past: KnownPast | undefined, { claims }: RecordedPa
   const found = claims?.findLast(({ counter }) => counter <= (past?.counter ?? 0));
   const known = past?.claim;
   const isSame = found?.counter === known?.counter && found?.member === known?.member;
-  return isSame ? undefined : found;
+  if (isSame) return undefined;
+  // The older copy may have had no claim. A later one then shows it by using a number again.
+  return found ?? claims?.find(({ timeline }) => timeline <= (known?.timeline ?? 0));
 }
 
 /** The record's `adoptions` for a cluster that goes on with this data. */

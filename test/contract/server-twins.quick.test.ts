@@ -24,7 +24,9 @@ describe('two timelines with the same number and the same fork', () => {
   after(() => members.remove());
 
   /** Both commit the same statement, and then `first` is lost. */
-  async function twins(): Promise<{ first: Member; second: Member; timeline: number }> {
+  async function twins(
+    beforeLoss?: (first: Member) => Promise<unknown>,
+  ): Promise<{ first: Member; second: Member; timeline: number }> {
     const { old: first, next: second } = await members.startPair();
     await second.catchesUpWith(first);
     await first.end('SIGINT');
@@ -34,6 +36,7 @@ describe('two timelines with the same number and the same fork', () => {
     await first.promote();
     for (const member of [first, second]) await member.ask('INSERT INTO t SELECT generate_series(1, 1000)');
     await second.ask('INSERT INTO t VALUES (0)');
+    await beforeLoss?.(first);
     await first.end('SIGQUIT');
     const [own, theirs] = [
       await WalFiles.open(first.options, never),
@@ -57,6 +60,23 @@ describe('two timelines with the same number and the same fork', () => {
       [await spool.names(), await earlierData.isMarked()],
       [[historyName(timeline - 1)], true],
     );
+  });
+
+  it('differ in a base backup that has not started yet, if it is from before the adoption', async () => {
+    const copies: Member[] = [];
+    const copyOf = async (source: Member): Promise<number> =>
+      copies.push((await members.add(`pg0${copies.length + 3}`, source)).member);
+    const { second, timeline } = await twins(copyOf);
+    await copyOf(second);
+    const { systemIdentifier: system } = (await WalFiles.open(second.options, never)).control;
+    const found = [];
+    for (const { options } of copies)
+      for (const known of [timeline, timeline - 1]) {
+        await writeKnownPast(options, { system, timeline: known, adoptions: [] });
+        found.push((await ownWal(options).past.compare(second.upstream, timeline, false, never)).twin);
+      }
+    // A note from before the copy says nothing about this data.
+    assert.deepEqual(found, [timeline, undefined, undefined, undefined]);
   });
 
   it('are not suspected of a standby that has streamed from the primary', async () => {

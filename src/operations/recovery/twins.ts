@@ -49,8 +49,9 @@ async function compare(
   signal: AbortSignal,
 ): Promise<PastComparison> {
   const { options } = context;
-  // A base backup or a rewind has just taken this data from the cluster.
-  if ((await endOfFiles(options, signal)).isIncomplete === true) return {};
+  // A base backup or a rewind has taken this data from the cluster. But the record may have disowned that timeline since.
+  const isDisowned = since <= ((await readKnownPast(options))?.timeline ?? 0);
+  if (!isDisowned && (await endOfFiles(options, signal)).isIncomplete === true) return {};
   const theirs = await readPrimaryWal(options, primary, signal);
   const wal = await WalFiles.open(options, signal);
   const lineage = lineageOf(theirs.history, theirs.timeline, theirs.flushed);

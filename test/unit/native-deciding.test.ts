@@ -277,6 +277,23 @@ describe('the actions of a member', () => {
     assert.ok((await run({ ...primary, order: 'restart-primary' })).includes('obeyed'));
   });
 
+  it('a late sign of progress does not show the old server as running once its restart is answered', async () => {
+    const { run, world, server, orders, reports } = member();
+    const afterAnswer: unknown[] = [];
+    let mark = 0;
+    // The second look at the shutdown begins after 7 s, and ends 1 s after the answer.
+    world.takes = 3_750;
+    server.work = () => setTimeout(mark === 0 ? 1 : 1_500, { mark: (mark += 1) });
+    orders.obey = async (work) => {
+      await work(never);
+      const answeredAt = reports.length;
+      await setTimeout(2_000);
+      return afterAnswer.push(...reports.slice(answeredAt).map(({ local }) => local.state));
+    };
+    await run({ ...primary, order: 'restart-primary' }, 10_000);
+    assert.deepEqual(afterAnswer, ['stopped']);
+  });
+
   it('an order that is withdrawn during the checkpoint leaves the primary running', async () => {
     const { run, world, orders } = member();
     world.failures['checkpoint'] = new Error('cancelled');

@@ -16,7 +16,7 @@ import { Deaths } from '../duties/deaths.js';
 import { ReplayRelease } from '../duties/replay-release.js';
 import type { Handover } from './handover.js';
 import { leaveRecord } from './leave-record.js';
-import type { LocalView } from '../observe/local-view.js';
+import { onlyState, type LocalView } from '../observe/local-view.js';
 import type { Observer } from '../observe/observer.js';
 import { NotCompared } from '../observe/wal/own-commits.js';
 import { becomePrimary, type PromotionOptions } from './promotion.js';
@@ -355,6 +355,9 @@ export class ControlLoop implements Service {
             // Without this checkpoint, the shutdown only takes longer.
             if (local.state === 'primary') await server.checkpoint(on).catch(() => on.throwIfAborted());
             await server.stop('fast', signal);
+            // Together with the old state, the answer would say that the restart is over, and a standby would take over.
+            this.#local = onlyState('stopped');
+            this.#publish(this.#local, 'PostgreSQL has stopped for its restart');
             if (local.state === 'primary') await inPlace?.noteShutdown(signal);
           };
           await orders?.obey(stop, signal);

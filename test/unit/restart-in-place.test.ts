@@ -55,6 +55,12 @@ describe('a primary that has stopped for a restart in place', () => {
     assert.deepEqual([world.starts, stored().counter], [['a,b,c'], 10]);
   });
 
+  it('lets no member be promoted that has lost its WAL back to before the shutdown', async () => {
+    const { restart, stored } = await stopped(clean);
+    await restart.resume(never);
+    assert.deepEqual([...stored().entitled.values()], Array(3).fill(clean.position));
+  });
+
   for (const [why, received] of [
     ['lacks WAL', 0x1ffn],
     ['does not answer', 'silent'],

@@ -89,7 +89,8 @@ export class RestartInPlace {
       this.forget();
       return true;
     }
-    const entitled = new Map(record.entitled);
+    // A donor offers no WAL beyond a shutdown checkpoint. So a member that falls back behind it must not be promoted.
+    const entitled = new Map(record.entitled.keys().map((name) => [name, checkpoint]));
     await Promise.all(
       standbysOf(record, member).map(async (name) => {
         if (!(await this.#hasWal(name, checkpoint, signal))) entitled.delete(name);

@@ -82,7 +82,8 @@ export function ownWal(options: ServerOptions): MemberWal {
 
 /**
  * A standby that is started without standby.signal writes a shutdown checkpoint, and goes on with the same timeline.
- * The cluster's primary writes one only as the last record of its timeline, and with archiving in a new file.
+ * The cluster's primary writes one as the last record of its timeline, and with archiving in a new file. The record in
+ * etcd bars a member that would need WAL from before the checkpoint of a restart in place.
  */
 function mayHaveRunAlone({ firstShutdown, lastRecord }: WalEnding, wal: WalFiles): boolean {
   if (firstShutdown === undefined) return false;

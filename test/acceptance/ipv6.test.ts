@@ -72,8 +72,8 @@ describe('hosts that have only IPv6', () => {
 
   it('apply a rule for an IPv6 network in PgBouncer', async () => {
     await hosts.check('pg01', 'pgcm database add shop --network fd7c::8/127 --passwords-file shop', long);
-    const [, password] = /^shop:(.*)$/m.exec(await hosts.check('pg01', 'cat shop')) ?? [];
-    const asShop = `psql -Xc 'select 1' 'host=${addresses.pg02} port=6432 user=shop password=${password}'`;
+    const [, password] = /^shop_app:(.*)$/m.exec(await hosts.check('pg01', 'cat shop')) ?? [];
+    const asShop = `psql -Xc 'select 1' 'host=${addresses.pg02} port=6432 dbname=shop user=shop_app password=${password}'`;
     await eventually(async () => (await hosts.run('client', asShop)).status === 0, { limit: 30_000 });
     await hosts.check('client', 'ip address del fd7c::9/64 dev eth0 && ip address add fd7c::a/64 dev eth0');
     assert.match((await hosts.run('client', asShop)).stderr, /login rejected|no authentication method/);

@@ -21,7 +21,7 @@ const tooLong = oneOf(
 /** The slow files about other versions and other people's products. */
 const integrations = oneOf(
   'acceptance: (ansible|azure|break-in|containers|drivers|extensions|move-in)',
-  'acceptance: (arm64|bad-pgbouncer|debian-upgrade|docker-playground|ipv6|newest|own-kernel|rpm-hosts)',
+  'acceptance: (arm64|bad-pgbouncer|debian-upgrade|docker-playground|ipv6|newest|own-kernel|package-rpm|rpm-hosts)',
   'contract: (object-storage|pgbouncer-backport)',
 );
 

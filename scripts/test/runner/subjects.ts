@@ -181,7 +181,7 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'packages',
-    ['package|npm-package|lintian|pgbouncer-backport|bad-pgbouncer|apt-repository|ansible'],
+    ['package|package-rpm|npm-package|lintian|pgbouncer-backport|bad-pgbouncer|apt-repository|ansible'],
     'package/',
     'scripts/package/',
     'scripts/manual/files',

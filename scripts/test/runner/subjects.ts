@@ -156,7 +156,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'setup',
     [
-      'install|own-kernel|arm64|ipv6|rpm-hosts|units|journey-first-day|journey-company|manual|round-trip|native-takeover|move-configuration|(join|leave|remove|setup)-.*',
+      'install|own-kernel|arm64|ipv6|rpm-hosts|units|journey-first-day|journey-changes|journey-company|manual|round-trip|native-takeover|move-configuration|(join|leave|remove|setup)-.*',
     ],
     src('setup/ cli/setup/'),
     'systemd/',
@@ -173,7 +173,7 @@ export const subjects: readonly Subject[] = [
     'updates',
     ['upgrade|first-package|debian-upgrade|os-updates|newest|journey-updates'],
     src(
-      'setup/update/ setup/debian/ setup/versions operations/upkeep/ cli/setup/hand-over cli/setup/update-setup',
+      'setup/update/ setup/debian/ setup/packaging/ setup/rhel/ setup/versions operations/upkeep/ cli/setup/hand-over cli/setup/update-setup',
     ),
     src('domain/operations/jobs domain/checks/versions cli/operations/cancel'),
     postgres('process/program-copy'),

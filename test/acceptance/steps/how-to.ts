@@ -6,6 +6,7 @@ import { eventually } from '../../support/eventually.js';
 import { commandsOf, inlineCommandOf } from '../../support/manual.js';
 import { databaseHosts, primaryOf, sql, targetOf, untilWell } from '../installed-cluster.js';
 import { whileWriting } from '../journey.js';
+import { patient } from '../recovery.js';
 
 const operations = 'docs/operations.md';
 const troubleshooting = 'docs/troubleshooting.md';
@@ -18,10 +19,10 @@ async function pathsOn(hosts: Hosts): Promise<Record<'VERSION' | 'DATA' | 'DATA_
 }
 
 /** Runs the commands as root in one shell, and fails if one of them fails. */
-const run = (hosts: Hosts, host: ReadmeHost, commands: readonly string[]): Promise<string> =>
-  hosts.check(host, ['set -e', ...commands].join('\n'), { timeoutMs: 120_000 });
+export const run = (hosts: Hosts, host: string, commands: readonly string[]): Promise<string> =>
+  hosts.check(host, ['set -e', ...commands].join('\n'), patient);
 const asPostgres = (command: string): string => `cd / && runuser -u postgres -- ${command}`;
-const ask = async (hosts: Hosts, host: ReadmeHost, query: string): Promise<string> =>
+export const ask = async (hosts: Hosts, host: string, query: string): Promise<string> =>
   (await hosts.run(host, asPostgres(`psql -XAtc "${query}"`))).stdout.trim();
 /** The manual needs etcdctl only for an etcd of the site. This one stands in for it. */
 const etcdctl = [
@@ -48,14 +49,20 @@ export async function lookAndMove(hosts: Hosts): Promise<void> {
   });
 }
 
+const STOP = 'Stop PostgreSQL on one host';
+
+export async function stopPostgresOn(hosts: Hosts, host: ReadmeHost): Promise<void> {
+  const [move = '', ...stop] = commandsOf(operations, STOP, await pathsOn(hosts));
+  await run(hosts, host, (await primaryOf(hosts)) === host ? [move, ...stop] : stop);
+  assert.equal((await hosts.run(host, 'pidof postgres')).status, 1);
+}
+
 export async function stopPostgres(hosts: Hosts): Promise<void> {
   await whileWriting(hosts, async (writers) => {
-    const heading = 'Stop PostgreSQL on one host';
     const host = await primaryOf(hosts);
-    await run(hosts, host, commandsOf(operations, heading, await pathsOn(hosts)));
-    assert.equal((await hosts.run(host, 'pidof postgres')).status, 1);
+    await stopPostgresOn(hosts, host);
     await writers.untilAllWrite();
-    await run(hosts, host, [inlineCommandOf(operations, heading, /^systemctl start/)]);
+    await run(hosts, host, [inlineCommandOf(operations, STOP, /^systemctl start/)]);
     await untilWell(hosts, host);
   });
 }

@@ -14,7 +14,7 @@ const update = (name, change) => writeFileSync(path(name), change(readFileSync(p
 writeFileSync(path('reference/records.md'), recordsDocument());
 update('reference/options.md', withOptionTables);
 update('install.md', withVersionTable);
-update('outputs.md', withOutputTable);
+update('reference/templates.md', withOutputTable);
 update('reference/metrics.md', withMetricsTable);
 update('reference/etcd-roles.md', withRoleCommands);
 update('reference/findings.md', withFindingWeights);

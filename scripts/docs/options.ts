@@ -74,7 +74,7 @@ function optionsTable(names: readonly OptionName[]): string {
   return table([['flag and variable', 'default', 'commands', 'description'], ...rows]);
 }
 
-/** Regenerates the table of `[[output]]` keys in docs/outputs.md. */
+/** Regenerates the table of `[[output]]` keys in docs/reference/templates.md. */
 export function withOutputTable(document: string): string {
   const rows = Object.entries<Field<unknown>>(outputFields).map(
     ([name, { kind, default: fallback, explain }]) => {

@@ -1,16 +1,14 @@
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { allMetrics, withMetricsTable } from '../../scripts/docs/metrics.js';
 import { anchorOf } from '../../scripts/manual/links.js';
-import { packageFile } from '../../src/util/files/package-root.js';
 import { headingsIn, textOf } from '../support/manual.js';
 import { withFindingWeights } from '../../scripts/docs/findings.js';
 import { findingKinds, rowOf, type FindingKind } from '../../src/domain/checks/finding-kinds.js';
 import { finding, notice } from '../support/made-up-findings.js';
 import { judge } from '../../src/domain/checks/verdict.js';
 
-const document = readFileSync(packageFile('docs/monitoring.md'), 'utf8');
+const alerts = textOf('docs/reference/alerts.md');
 const reference = textOf('docs/reference/metrics.md');
 
 describe('the documentation of the metrics', () => {
@@ -24,7 +22,8 @@ describe('the documentation of the metrics', () => {
 
   it('mentions no unknown metric, and neither do the alert rules and the dashboard', () => {
     const known = new Set(allMetrics().map(({ metric }) => metric.name));
-    const texts = [document, reference, textOf('monitoring/alerts.yml'), textOf('monitoring/dashboard.json')];
+    const others = ['docs/monitoring.md', 'monitoring/alerts.yml', 'monitoring/dashboard.json'];
+    const texts = [alerts, reference, ...others.map(textOf)];
     const named = texts.join().match(/\bpgcm_[a-z_]+/g) ?? [];
     assert.deepEqual(
       named.filter((name) => !known.has(name)),
@@ -34,13 +33,13 @@ describe('the documentation of the metrics', () => {
 
   it('lists each alert, and each alert links to a section of the manual', () => {
     const rules = textOf('monitoring/alerts.yml').split('- alert: ').slice(1);
-    assert.equal(document.match(/^\| \[`Pgcm/gm)?.length, rules.length);
+    assert.equal(alerts.match(/^\| \[`Pgcm/gm)?.length, rules.length);
     for (const rule of rules) {
       const [, name = '', page = '', anchor = ''] =
         /^(\w+)[^]*runbook_url: \S+\/docs\/(\S+)#(\S+)/.exec(rule) ?? assert.fail(rule);
       const sections = headingsIn(textOf(`docs/${page}`)).slice(1);
       assert.ok(sections.map(anchorOf).includes(anchor), anchor);
-      assert.ok(document.includes(`[\`${name}\`](${page}#${anchor})`), name);
+      assert.ok(alerts.includes(`[\`${name}\`](../${page}#${anchor})`), name);
     }
   });
 

@@ -99,11 +99,11 @@ timeout = "3s"
     assert.match((await problemsOf({ toml }))[0] ?? '', /pgbouncer-config-file/);
   });
 
-  it('has the same keys in docs/outputs.md as in the code', () => {
-    const document = readFileSync(packageFile('docs', 'outputs.md'), 'utf8');
+  it('has the same keys in docs/reference/templates.md as in the code', () => {
+    const document = readFileSync(packageFile('docs', 'reference', 'templates.md'), 'utf8');
     assert.ok(
       document === withOutputTable(document),
-      'docs/outputs.md is outdated: run `npm run build`, and then `node scripts/update-docs.mjs`',
+      'docs/reference/templates.md is outdated: run `npm run build`, and then `node scripts/update-docs.mjs`',
     );
   });
 });

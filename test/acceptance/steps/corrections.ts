@@ -25,8 +25,15 @@ export async function renameMember(hosts: Hosts): Promise<void> {
 }
 
 export async function correctOnlyHost(hosts: Hosts): Promise<void> {
-  await Promise.all([addInstalledHost(hosts, 'only', '10.0.0.8'), addInstalledHost(hosts, 'second', '10.0.0.9')]);
-  await run(hosts, 'only', ['pgcm init', `${AS_APP} -c 'create table kept as select 7'`, command(/^pgcm leave/)]);
+  await Promise.all([
+    addInstalledHost(hosts, 'only', '10.0.0.8'),
+    addInstalledHost(hosts, 'second', '10.0.0.9'),
+  ]);
+  await run(hosts, 'only', [
+    'pgcm init',
+    `${AS_APP} -c 'create table kept as select 7'`,
+    command(/^pgcm leave/),
+  ]);
   const listed = await run(hosts, 'only', ['pg_lsclusters --no-header']);
   const [VERSION = '', NAME = '', , , , OLD = ''] = listed.split(/ +/);
   const { database } = tokensIn(await run(hosts, 'only', commandsOf(PAGE, HEADING, { VERSION, NAME, OLD })));

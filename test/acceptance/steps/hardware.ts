@@ -76,7 +76,11 @@ export async function enlargeDisks(hosts: Hosts): Promise<void> {
     const tune = command(/^pgcm config/);
     const hasGrown = async (): Promise<boolean> =>
       (await run(hosts, 'pg01', [`${tune} --dry-run`])).match(/disk of 40 GB/g)?.length === 3;
-    await eventually(hasGrown, { limit: 60_000, every: 1_000, what: 'the members report their larger disks' });
+    await eventually(hasGrown, {
+      limit: 60_000,
+      every: 1_000,
+      what: 'the members report their larger disks',
+    });
     await run(hosts, 'pg01', [confirmed(tune)]);
     for (const host of databaseHosts) assert.equal(await ask(hosts, host, 'show max_wal_size'), '4GB');
   });

@@ -30,9 +30,8 @@ relocate() { # MAJOR
 mkdir "$work/tree"
 if [ $# = 2 ]; then
     tar --extract --file "$2" --directory "$work/tree"
-    # This build's clients look for the socket in /tmp, and its server cannot notify systemd.
-    cp --remove-destination /usr/bin/psql "$work/tree/bin"
     relocate "$1"
+    # This build cannot notify systemd.
     build postgresql $rpms 1 "major $1" "tree $work/tree" 'unit_type exec'
     exit
 fi

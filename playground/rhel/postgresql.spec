@@ -33,9 +33,9 @@ END
 %pre
 systemd-sysusers --inline 'u postgres 26 - /var/lib/pgsql /usr/bin/bash'
 
-# Only some clients are in PATH.
+# Only some clients are in PATH. Those of the first version stay, because conda-forge's look for the socket in /tmp.
 %post
-ln -sf /usr/pgsql-%{major}/bin/{psql,createdb,createuser,pg_basebackup,pg_dump,pg_dumpall,pg_restore,vacuumdb} /usr/bin
+[ -e /usr/bin/psql ] || ln -s /usr/pgsql-%{major}/bin/{psql,createdb,createuser,pg_basebackup,pg_dump,pg_dumpall,pg_restore,vacuumdb} /usr/bin
 systemctl daemon-reload
 
 %postun

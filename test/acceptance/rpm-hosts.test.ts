@@ -98,7 +98,8 @@ describe("hosts with the layout of the PostgreSQL project's RPMs, and none of De
       'install -d -o postgres /mnt/shared/backups',
       'pgcm backup setup /mnt/shared/backups --verify-every 0',
       'pgcm backup now',
-      'pgcm restore --to latest --into /var/tmp/drill',
+      // Otherwise the restored server would end with this command's unit.
+      'systemd-run --scope pgcm restore --to latest --into /var/tmp/drill',
     );
     assert.equal(await psql('pg01', 'table kept', '-h /var/tmp/drill -d app'), '42');
     await run('pg01', `runuser -u postgres -- /usr/pgsql-${OLD}/bin/pg_ctl stop -D /var/tmp/drill`);

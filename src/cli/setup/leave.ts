@@ -3,7 +3,7 @@ import { silentLog } from '../../domain/log.js';
 import { commonNameOf } from '../../setup/certificates/certificates.js';
 import { isAppIdentity, isNamed, nameIn } from '../../setup/join/app-names.js';
 import { certificatesOfPem } from '../../util/crypto/chains.js';
-import { readSecrets } from '../../setup/certificates/cluster-secrets.js';
+import { currentSecrets } from '../../setup/follow-version.js';
 import { externalEtcdSettings } from '../../setup/programs/external-etcd.js';
 import { handBackSteps, isLastHost, type HandBack } from '../../setup/hand-back/steps.js';
 import { leaveSteps, wasRemoved } from '../../setup/leave/leave.js';
@@ -40,7 +40,7 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   const waiter = jobWaiter(etcd, config['etcd-postgres-master-key'], stdout, signal);
   const job = { kind: isWitness ? 'etcd-change' : 'leave', host: name } as const;
   try {
-    const secrets = await readSecrets(system);
+    const secrets = await currentSecrets(system);
     const isLast = await isLastHost(given, system).catch((error: unknown) => {
       // A plan needs no etcd.
       if (config['dry-run'] && hasCode(error, 'unavailable', 'timed-out')) return false;

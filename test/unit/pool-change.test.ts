@@ -5,9 +5,9 @@ import { poolFindings } from '../../src/checks/findings/pools.js';
 import { valueOf, type Facts } from '../../src/checks/observe.js';
 import { poolWaitFindings } from '../../src/checks/pool-waits.js';
 import {
-  unknownPools,
   untilPoolsApplied,
   whyNotPools,
+  type PoolChange,
   type PoolSources,
 } from '../../src/cli/operations/pool-change.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
@@ -55,7 +55,7 @@ const sourcesOf = (
   more: Partial<PoolSources> = {},
   down: readonly string[] = [],
 ): PoolSources => ({
-  names: () => Promise.resolve({ database: ['shop'], role: ['shop_app'] }),
+  names: () => Promise.resolve({ database: ['shop'], role: ['a'] }),
   proxies: {
     list: () => Promise.resolve(valueOf(facts.proxies) ?? assert.fail()),
     seen: () => Promise.resolve(down.map((id) => ({ id, host: id, since: '' }))),
@@ -214,14 +214,34 @@ describe('the findings about full pools and templates', () => {
   });
 });
 
-it('a new pool for a database or a role that does not exist is named', async () => {
-  const names = () => Promise.resolve({ database: ['shop'], role: ['shop_app'] });
-  const before = specOf({ 'database.old.pool-size': '5' });
-  const added = {
-    'database.shop.pool-size': '5',
-    'database.shpo.pool-size': '5',
-    'role.shop.pool-size': '5',
-  };
-  const after = specOf({ ...before.pools, ...added });
-  assert.deepEqual(await unknownPools({ before, after }, { names }, never), ['database shpo', 'role shop']);
+describe('a pool for a name that does not exist', () => {
+  const names = { database: ['blog', 'postgres', 'shop', 'shops', 'wiki'], role: ['shop_app'] };
+  const refusal = async (after: Values, before?: Values, more: Partial<PoolChange> = {}) =>
+    whyNotPools(
+      { before: specOf(before), after: specOf(after), restarts: false, ...more },
+      sourcesOf(await cluster(), { names: () => Promise.resolve(names) }),
+      never,
+    );
+
+  it('is refused, with the closest names', async () => {
+    const why = await refusal({ 'database.shop.pool-size': '5', 'database.shpo.pool-size': '5' });
+    assert.deepEqual(
+      [why?.code, why?.values],
+      ['pool-change-lacks-name', { kind: 'database', name: 'shpo', closest: ['shop', 'shops', 'blog'] }],
+    );
+    assert.equal((await refusal({ 'role.shop.pool-mode': 'statement' }))?.code, 'pool-change-lacks-name');
+  });
+
+  it('cannot be changed, but can stay, or be removed', async () => {
+    const size = { 'database.old.pool-size': '5' };
+    const both = { ...size, 'database.old.pool-mode': 'statement' };
+    assert.equal((await refusal({ 'database.old.pool-size': '6' }, size))?.code, 'pool-change-lacks-name');
+    assert.equal(await refusal({ ...size, 'role.shop_app.pool-size': '5' }, size), undefined);
+    assert.equal(await refusal(size, both), undefined);
+    assert.equal(await refusal({}, both), undefined);
+  });
+
+  it('passes for a command that creates the name', async () => {
+    assert.equal(await refusal({ 'database.new.pool-size': '5' }, {}, { allowsAnyName: true }), undefined);
+  });
 });

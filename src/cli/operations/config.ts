@@ -9,8 +9,6 @@ import { openedSpec } from '../../adapters/etcd/stores/operations/spec-seal.js';
 import { repositoryKeys } from '../../setup/certificates/repository-keys.js';
 import type { Command, CommandContext } from '../context.js';
 import { withEdited } from './editor.js';
-import { unknownPools } from './pool-change.js';
-import { poolSources } from './pool-sources.js';
 import { propose } from './propose.js';
 import { requireMembers, requireWords, unlessRefused, withCluster, type Opened } from './request.js';
 import { assignment, withoutRule, withSetting } from './spec-edits.js';
@@ -85,10 +83,6 @@ async function store(
   if (hasNewRules)
     for (const warning of unservedRules(spec.hba, given.known.members))
       stderr.write(`Warning: ${warning}.\n`);
-  const change = { before: given.spec, after: spec };
-  // A template can have a database of its own, and a role may be created later.
-  for (const name of await unknownPools(change, poolSources(config, given), signal))
-    stderr.write(`Warning: PostgreSQL has no ${name}. See: pgcm database list\n`);
   const strict = Object.entries(spec.pools ?? {}).some(
     ([name, value]) => value === 'statement' && given.spec.pools?.[name] !== value,
   );
@@ -99,6 +93,8 @@ async function store(
     summary,
     asks: asks || (strict && !hasConsent(given.context)),
     isForced: config.force,
+    // A database that was dropped meanwhile must not block the way back.
+    allowsAnyName: what.startsWith('rollback'),
     switchoverOptions: unforcedOptionsOf(config, typed),
     restartsFor: config.restart
       ? withRestartFor(

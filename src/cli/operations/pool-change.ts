@@ -1,6 +1,7 @@
+import { editDistance } from '../../config/suggest.js';
 import type { ConnectionSlots } from '../../domain/checks/checkup.js';
 import type { ProxyState, SeenProxy } from '../../domain/cluster/switchover.js';
-import { describeError } from '../../domain/errors.js';
+import { describeError, hasCode } from '../../domain/errors.js';
 import { oneLine } from '../../domain/one-line.js';
 import { hostConnections, poolRulesOf, poolsMark, USUAL_POOLS } from '../../domain/operations/spec-pools.js';
 import type { Spec } from '../../domain/operations/spec.js';
@@ -31,26 +32,12 @@ export interface PoolChange {
   readonly after: Spec;
   /** Whether a new max_connections takes effect in the same operation. */
   readonly restarts: boolean;
+  /** Whether a pool may be for a database or a role that does not exist. */
+  readonly allowsAnyName?: boolean | undefined;
 }
 
 export const changesPools = ({ before, after }: PoolChange): boolean =>
   poolsMark(before.pools) !== poolsMark(after.pools);
-
-/** The databases and roles that get their first setting, but do not exist. None if the primary does not say. */
-export async function unknownPools(
-  { before, after }: Pick<PoolChange, 'before' | 'after'>,
-  { names }: Pick<PoolSources, 'names'>,
-  signal: AbortSignal,
-): Promise<readonly string[]> {
-  const [old, rules] = [poolRulesOf(before.pools), poolRulesOf(after.pools)];
-  const added = (['database', 'role'] as const).flatMap((kind) =>
-    [...rules[kind].keys()].flatMap((name) => (old[kind].has(name) ? [] : { kind, name })),
-  );
-  const existing = added.length === 0 ? undefined : await names(signal).catch(() => undefined);
-  return added.flatMap(({ kind, name }) =>
-    existing?.[kind].includes(name) === false ? `${kind} ${name}` : [],
-  );
-}
 
 /** Why the change must not be stored. A change that makes nothing worse always passes. */
 export async function whyNotPools(
@@ -64,6 +51,7 @@ export async function whyNotPools(
   const [{ proxies }, seen] = await Promise.all([sources.proxies.list(signal), sources.proxies.seen(signal)]);
   try {
     return (
+      (await unknownName(change, () => sources.names(signal))) ??
       hindrance(change, proxies) ??
       (await shortage(change, proxies, seen, () => sources.slots(signal))) ??
       (await lockOut(change, () => sources.plainClients(signal)))
@@ -74,8 +62,38 @@ export async function whyNotPools(
   }
 }
 
-function hindrance({ before, after }: PoolChange, proxies: readonly ProxyState[]): Problem | undefined {
-  const added = Object.entries(after.pools ?? {}).filter(([name, value]) => before.pools?.[name] !== value);
+/** The settings that get a new value. */
+const addedBy = ({ before, after }: PoolChange): readonly (readonly [string, string])[] =>
+  Object.entries(after.pools ?? {}).filter(([name, value]) => before.pools?.[name] !== value);
+
+const MOST_SUGGESTIONS = 3;
+
+/** After a typo, the real pool would stay as it is. The primary of a cluster that was set up by hand lists no names. */
+async function unknownName(
+  change: PoolChange,
+  ask: () => ReturnType<PoolSources['names']>,
+): Promise<Problem | undefined> {
+  const rules = poolRulesOf(Object.fromEntries(addedBy(change)));
+  if (change.allowsAnyName === true || rules.database.size + rules.role.size === 0) return undefined;
+  const existing = await ask().catch((error: unknown) => {
+    if (!hasCode(error, 'forbidden', 'unsupported')) throw error;
+  });
+  if (existing === undefined) return undefined;
+  for (const kind of ['database', 'role'] as const) {
+    const name = rules[kind].keys().find((one) => !existing[kind].includes(one));
+    if (name === undefined) continue;
+    const closest = existing[kind]
+      .map((one) => ({ one, distance: editDistance(name.toLowerCase(), one.toLowerCase()) }))
+      .sort((a, b) => a.distance - b.distance)
+      .slice(0, MOST_SUGGESTIONS)
+      .map(({ one }) => oneLine(one));
+    return poolRefusal('pool-change-lacks-name', [], { kind, name, closest });
+  }
+  return undefined;
+}
+
+function hindrance(change: PoolChange, proxies: readonly ProxyState[]): Problem | undefined {
+  const added = addedBy(change);
   if (added.length === 0) return undefined;
   const rules = poolRulesOf(Object.fromEntries(added));
   const [obstacle] = proxies.flatMap(({ pools }) => obstacleTo(rules, pools) ?? []);

@@ -13,13 +13,19 @@ import type { SpecChange } from '../../domain/operations/requests.js';
 import { PgcmError } from '../../domain/errors.js';
 import { poolsMark } from '../../domain/operations/spec-pools.js';
 import type { ObserverConfig } from '../inspect/members.js';
-import { changesPools, poolReportLines, untilPoolsApplied, whyNotPools } from './pool-change.js';
+import {
+  changesPools,
+  poolReportLines,
+  untilPoolsApplied,
+  whyNotPools,
+  type PoolChange,
+} from './pool-change.js';
 import { poolSources } from './pool-sources.js';
 
 /** As for an operation that has stopped half-way. */
 const NOT_IN_EFFECT = 5;
 
-interface Proposal extends Omit<SpecChange, 'proposal'> {
+interface Proposal extends Omit<SpecChange, 'proposal'>, Pick<PoolChange, 'allowsAnyName'> {
   readonly spec: Spec;
   readonly summary: string;
   readonly isForced: boolean;
@@ -31,7 +37,7 @@ interface Proposal extends Omit<SpecChange, 'proposal'> {
 export async function propose(
   context: Context & { readonly config: ObserverConfig },
   opened: Opened,
-  { spec, asks = false, ...wish }: Proposal,
+  { spec, asks = false, allowsAnyName, ...wish }: Proposal,
 ): Promise<number> {
   const { known } = opened;
   const keys = await repositoryKeys();
@@ -69,7 +75,7 @@ export async function propose(
   }
   const { config, signal } = context;
   const sources = poolSources(config, opened);
-  const change = { before, after: proposal, restarts: wish.restartsFor !== 'none' };
+  const change = { before, after: proposal, restarts: wish.restartsFor !== 'none', allowsAnyName };
   const why = wish.isForced ? undefined : await whyNotPools(change, sources, signal);
   if (asks && why === undefined && changes.length > 0 && !config['dry-run']) await requireYes(context);
   // Without a proposal, the members still confirm that the spec is in effect, and so do the proxies.

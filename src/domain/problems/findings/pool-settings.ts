@@ -51,6 +51,8 @@ export const ofPoolSettings = findings({
 // prettier-ignore
 export const poolRefusal = problems({
   'pool-change-hindered': (v: Hindered) => [`on ${some(v.hosts)}, ${obstacles[v.obstacle][0]}`, obstacles[v.obstacle][1]],
+  'pool-change-lacks-name': (v: { kind: 'database' | 'role'; name: string; closest: Names }) => [`PostgreSQL has no ${v.kind} ${v.name}${v.closest.length > 0 ? `. The closest names: ${v.closest.join(', ')}` : ''}`,
+    "correct the name. If you create it later, or only PgBouncer's template has it, add --force"],
   'pool-change-too-large': (v: Record<'hosts' | 'perHost' | 'sessions' | 'needed' | 'total' | 'reserved' | 'advised', number>) => [`${v.hosts} hosts with up to ${v.perHost} pooled connections each, ${v.sessions} sessions and pgcm could need ${v.needed} connections, but max_connections = ${v.total} admits ${v.total - v.reserved}`,
     `choose smaller values, or first run: pgcm config set max_connections=${v.advised} --restart. If some hosts never have clients, pgcm config set takes --force`],
   'pool-change-unchecked': (v: { error: ForeignText }) => [`pgcm cannot check the change, because ${v.error.text}`, 'see pgcm status, or add --force'],

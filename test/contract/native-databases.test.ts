@@ -64,6 +64,11 @@ describe('pgcm database on a standby', () => {
   it('adds a service, and rotates its password with its rules and pools, also after a switchover', async () => {
     const old = (await change('add', 'shop')).connections.find(({ role }) => role === 'shop_app')?.password;
     await assert.rejects(askOnce(clientAs('shop_app', old, 'postgres'), 'SELECT'), { code: '28000' });
+    const typo = await pg02.pgcm('config', 'set', 'role.shop_ap.pool-size=5');
+    assert.equal(typo.status, 3, typo.stdout + typo.stderr);
+    assert.match(typo.stdout + typo.stderr, /\bshop_app\b/);
+    await output('config', 'set', 'role.shop_ap.pool-size=5', '--force');
+    await output('config', 'unset', 'role.shop_ap.pool-size');
     await output('config', 'set', 'role.shop_app.pool-size=5');
     const [second] = (await change('rotate', 'shop_app')).connections;
     assert.equal(await askOnce(clientAs('shop_app_2', second?.password), 'SELECT current_user'), 'shop_app');
@@ -91,7 +96,14 @@ describe('pgcm database on a standby', () => {
       'stdout',
     );
     assert.deepEqual(secondLogins[0]?.withPassword, ['shop_app', 'shop_app_2']);
-    assert.match(await output('history'), /database retire shop_app\n.*@/);
+    const history = await output('history');
+    assert.match(history, /database retire shop_app\n.*@/);
+    assert.deepEqual(history.match(/database (add|rotate|retire)/g), [
+      'database rotate',
+      'database retire',
+      'database rotate',
+      'database add',
+    ]);
   });
 
   it("extends a network's rules to a host that connects later, on every member", async () => {

@@ -33,7 +33,8 @@ export async function add(run: DatabaseRun, names: readonly string[]): Promise<n
   const spec = plans.reduce((one, plan) => withService(run, one, plan, survey), before);
   const unlimited = plans.filter(({ name }) => networksOfService(spec.hba, name).length === 0);
   const closedNotes = unlimited.flatMap((plan) => admissionNotes(plan, survey));
-  const specChanges = await changeSpec(run, spec, `database add ${names.join(' ')}`.slice(0, 400));
+  const command = `database add ${names.join(' ')}`.slice(0, 400);
+  const { changes: specChanges, entry } = await changeSpec(run, spec, command);
   const report = {
     changes: [...specChanges, ...plans.flatMap(describe)],
     connections: names.flatMap((name) => connectionsOf(name, survey)),
@@ -51,10 +52,12 @@ export async function add(run: DatabaseRun, names: readonly string[]): Promise<n
     const logins = passwords
       .filter(({ role }) => newRoles.includes(role))
       .map(({ role, password }) => ({ role, verifier: scramHash(password) }));
-    await askPrimary(run, { kind: 'admit', name, logins, by: requester() }).catch((cause: unknown) => {
-      const text = `the new passwords of ${name} and of any later database may not be set. Run this command again. It replaces those that are not`;
-      throw new PgcmError('unavailable', text, { cause });
-    });
+    await askPrimary(run, { kind: 'admit', name, logins, by: requester(), entry, command }).catch(
+      (cause: unknown) => {
+        const text = `the new passwords of ${name} and of any later database may not be set. Run this command again. It replaces those that are not`;
+        throw new PgcmError('unavailable', text, { cause });
+      },
+    );
   }
   const after = await surveyPrimary(run);
   requireOffered(

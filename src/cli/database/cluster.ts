@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { nodeApi } from '../../adapters/grpc/client.js';
 import type { DatabaseOrder } from '../../adapters/postgres/databases/orders.js';
 import { databaseSurvey, type DatabaseSurvey } from '../../adapters/postgres/databases/survey.js';
@@ -84,21 +85,26 @@ export async function specOf({ known }: Opened): Promise<Spec> {
 
 /**
  * Stores a changed spec as `pgcm config` does, or only validates it in a dry run.
- * @returns the changes in words
+ * @returns the changes in words, and the id for the command's entry in the history
  * @throws PgcmError `refused`
  */
-export async function changeSpec(run: DatabaseRun, spec: Spec, summary: string): Promise<readonly string[]> {
+export async function changeSpec(
+  run: DatabaseRun,
+  spec: Spec,
+  summary: string,
+): Promise<{ readonly changes: readonly string[]; readonly entry: string }> {
   const { context } = run;
   const changes = describeChanges(await specOf(run), spec);
-  if (changes.length === 0) return changes;
+  if (changes.length === 0) return { changes, entry: randomUUID() };
   // The steps would warn of the roles that do not exist yet.
   const stderr: CommandOutput = { write: () => undefined, isTerminal: false };
   let printed = '';
   const stdout = { ...stderr, write: (text: string) => void (printed += text) };
   const quiet = { ...context, config: { ...context.config, json: true }, stdout, stderr };
-  const wish = { spec, summary, isForced: context.config.force, switchoverOptions: {} };
-  if ((await propose(quiet, run, { ...wish, restartsFor: 'none' })) === 0) return changes;
-  const { outcome } = operationRecord.parse(Buffer.from(printed), summary);
+  const wish = { spec, summary, isForced: context.config.force, switchoverOptions: {}, allowsAnyName: true };
+  const status = await propose(quiet, run, { ...wish, restartsFor: 'none' });
+  const { id, outcome } = operationRecord.parse(Buffer.from(printed), summary);
+  if (status === 0) return { changes, entry: id };
   const why =
     outcome?.result === 'done'
       ? 'a host has not applied them. See: pgcm status'

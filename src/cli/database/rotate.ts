@@ -30,7 +30,7 @@ export async function rotate(run: DatabaseRun, name: string): Promise<number> {
   requireSameRules(plan, survey, (rule) => !rule.isInSpec || !rule.users.includes(from));
   const listing = hosts.flatMap(({ login }) => (login.serves.includes(from) ? extended(login, to) : []));
   const spec = withPoolsOf(from, to, { ...before, hba: withSecondLogin(before.hba, from, to) });
-  const specChanges = await changeSpec(run, spec, `database rotate ${name}`);
+  const { changes: specChanges, entry } = await changeSpec(run, spec, `database rotate ${name}`);
   const report = {
     changes: [
       ...specChanges,
@@ -58,9 +58,13 @@ export async function rotate(run: DatabaseRun, name: string): Promise<number> {
   const password = newPassword();
   await announce(context, report, [{ role: to, password }]);
   const login = { role: to, verifier: scramHash(password) };
-  await askPrimary(run, { kind: 'rotate', role: name, login, by: requester() }).catch((cause: unknown) => {
-    throw new PgcmError('unavailable', `the new password may not be set. Run this command again`, { cause });
-  });
+  await askPrimary(run, { kind: 'rotate', role: name, login, by: requester(), entry }).catch(
+    (cause: unknown) => {
+      throw new PgcmError('unavailable', `the new password may not be set. Run this command again`, {
+        cause,
+      });
+    },
+  );
   const after = await surveyPrimary(run);
   requireOffered(after, plan.from.isOffered ? [to] : []);
   await untilCopied(run, hosts, after.revision, hasSilentHost(hosts));

@@ -32,8 +32,8 @@ export async function answerDatabaseOrder(
       'usage',
       'this member does not understand the order. Install the same pgcm on all hosts',
     );
-  const record = async (by: string, summary: string): Promise<void> => {
-    const entry = { id: randomBytes(4).toString('hex'), at: new Date().toISOString(), kind: 'database', by };
+  const record = async (by: string, summary: string, id = randomBytes(4).toString('hex')): Promise<void> => {
+    const entry = { id, at: new Date().toISOString(), kind: 'database', by };
     await new EtcdJournal(etcd)
       .add(
         { ...entry, text: summary, elapsed: undefined, outcome: undefined },

@@ -14,12 +14,25 @@ const role = z.string().regex(/^\P{Cc}{1,63}$/u);
 const login = z.object({ role, verifier: z.string().regex(/^SCRAM-SHA-256\$\d+:[\w+/=$:]+$/) });
 /** Who has asked, for the history. */
 const by = z.string().max(200);
+/** The entry of the history that the command has already. The order replaces it, so that one command has one entry. */
+const entry = z
+  .string()
+  .regex(/^[\w-]{1,64}$/)
+  .optional();
 
 export const databaseOrder = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('survey'), withSizes: z.boolean() }),
   z.object({ kind: z.literal('create'), name: service }),
-  z.object({ kind: z.literal('admit'), name: service, logins: z.array(login).min(1).readonly(), by }),
-  z.object({ kind: z.literal('rotate'), role, login, by }),
+  z.object({
+    kind: z.literal('admit'),
+    name: service,
+    logins: z.array(login).min(1).readonly(),
+    by,
+    entry,
+    /** The command, if it adds more services than this one. */
+    command: z.string().max(400).optional(),
+  }),
+  z.object({ kind: z.literal('rotate'), role, login, by, entry }),
   z.object({ kind: z.literal('retire'), role, by }),
   z.object({ kind: z.literal('disconnect'), role }),
 ]);
@@ -27,7 +40,7 @@ export const databaseOrder = z.discriminatedUnion('kind', [
 export type DatabaseOrder = z.infer<typeof databaseOrder>;
 
 /** Adds an entry to the history. */
-type Recorder = (by: string, text: string) => Promise<void>;
+type Recorder = (by: string, text: string, entry?: string) => Promise<void>;
 
 /** After these errors, the same order can succeed on the next primary, or a moment later. */
 const PASSING = /^(08|57|53300|25006|40)/;
@@ -53,11 +66,15 @@ export async function carryOut(
         return createService(session, order.name, (sql) => inDatabase(order.name, (one) => one.query(sql)));
       case 'admit':
         if (await admitService(session, order.name, order.logins))
-          await record(order.by, `database add ${order.name}`);
+          await record(order.by, order.command ?? `database add ${order.name}`, order.entry);
         return null;
       case 'rotate':
         if (await rotateLogin(session, order.role, order.login))
-          await record(order.by, `database rotate ${order.role}: ${order.login.role} has a new password`);
+          await record(
+            order.by,
+            `database rotate ${order.role}: ${order.login.role} has a new password`,
+            order.entry,
+          );
         return null;
       case 'retire':
         if (await retireLogin(session, order.role)) await record(order.by, `database retire ${order.role}`);

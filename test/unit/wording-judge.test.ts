@@ -144,6 +144,13 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     assert.doesNotMatch(text, /^app2 /m);
   });
 
+  it('does not deny that clients wait while a proxy makes them wait, but has counted none yet', () => {
+    const held = shown({ proxies: [proxyOf('app1', { hold: { kind: 'held', why: '' } }), proxyOf('app2')] });
+    assert.match(held, /^Clients {3}1 of 2 proxies leads to pg01, and new statements must wait$/m);
+    const over = shown({ proxies: [proxyOf('app1', { hold: { kind: 'over', why: '' } })] });
+    assert.match(over, /no client waits$/m);
+  });
+
   it('begins with the worst cause, and says what is known about the primary', () => {
     const silent = statusFinding('inspection-unanswered', 'pg02', {
       endpoint: '',

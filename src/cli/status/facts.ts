@@ -114,7 +114,10 @@ function clientsText(status: ClusterStatus): string {
   if (proxies === undefined) return 'not known';
   const all = proxies.length + vanished.length;
   if (all === 0) return 'no proxy is registered';
-  const waits = waitText(proxies.reduce((sum, proxy) => sum + proxy.clientsWaiting, 0));
+  const waits = waitText(
+    proxies.reduce((sum, proxy) => sum + proxy.clientsWaiting, 0),
+    proxies.some(({ hold, pause }) => hold.kind === 'held' || pause.kind === 'paused'),
+  );
   if (route === undefined) return `${counted(all, 'proxy', 'proxies')}, and ${waits}`;
   const serving = proxies.filter((proxy) => isServing(proxy, status)).length;
   const share = `${serving === all ? '' : `${serving} of `}${counted(all, 'proxy', 'proxies')}`;

@@ -33,8 +33,11 @@ const GISTS: ReadonlyMap<string, (hosts: string, count: number) => string> = new
   'wraparound-stop': () => 'PostgreSQL refuses writes to prevent a wraparound',
 }));
 
-export const waitText = (clients: number): string =>
-  clients > 1 ? `${clients} clients wait` : `${clients === 0 ? 'no' : '1'} client waits`;
+/** @param isHolding whether a proxy makes its clients wait. Its count of them comes later than that news. */
+export function waitText(clients: number, isHolding = false): string {
+  if (clients === 0) return isHolding ? 'new statements must wait' : 'no client waits';
+  return clients === 1 ? '1 client waits' : `${clients} clients wait`;
+}
 
 type Names = { names: readonly string[] };
 type Kinds = { kinds: readonly string[] };

@@ -201,7 +201,7 @@ export const healthGroup = {
     'replication-shut-out': {
       means: 'Another member cannot open a new replication connection to this one.',
       risk: 'That standby could not follow it, or could not connect again.',
-      cure: "Check the firewalls, the password file, and this member's `pg_hba.conf` and certificate.",
+      cure: "If no member can log in, the role was changed in the database: run `pgcm repair-role` on the primary. Otherwise check the firewalls, the password file, and this member's `pg_hba.conf` and certificate.",
       see: ['concepts.md#the-rehearsal'],
     },
     'cannot-follow': {

@@ -40,6 +40,10 @@ export const run: Command<'cancel'> = async (context) => {
     }
     const operation = findOperation(known, partOf ?? id);
     await new EtcdOperationStore(etcd, config['etcd-postgres-master-key']).cancel(operation.id, signal);
+    // The member that runs the operation looks at it again only after its switchover. An upgrade must end its pause itself.
+    const move = (await otherJobs(context, opened)).find((one) => one.partOf === operation.id);
+    if (move !== undefined && operation.kind !== 'upgrade' && operation.kind !== 'import')
+      await cancelSwitchover(etcd, config['etcd-postgres-master-key'], move.id, signal);
     const ended = await watchOperation(operation, coordination, context);
     // The end of a repeated copy leaves the import in place.
     if (ofImport?.kind === 'import' && ofImport.action === 'copy') {

@@ -21,6 +21,7 @@ import {
 import type { Milliseconds } from '../domain/time.js';
 import { roundedSize } from '../domain/sizes.js';
 import type { Finding } from '../domain/checks/finding.js';
+import { memberIn } from '../domain/operations/spec.js';
 import { statusFinding } from '../domain/problems/judge/findings.js';
 
 export interface MemberStatus {
@@ -174,6 +175,8 @@ function whatIsWrong(
   // The kind `postgres-error` quotes a `problem`.
   if (role === 'stopped' && hasFailed === true && problem === undefined)
     return statusFinding('member-repair-fails', name, { error: foreign(doing) });
+  if (state === 'stopped' && memberIn(valueOf(facts.coordination)?.spec, name).maintenance)
+    return statusFinding('member-stopped-in-maintenance', name);
   const error = checkupOf(facts.nodes.find((node) => node.name === name))?.receiverError;
   const stream = { ...manager, receiver: error === undefined ? undefined : foreign(error) };
   if (role === 'stopped' || state === 'unknown')

@@ -51,7 +51,7 @@ export const care = findings({
     'certificate-expires': (one: HostCertificate) => [ending(one, 'expires'), renewal(one)],
     'certificate-expired': (one: HostCertificate) => [ending(one, 'expired'), renewal(one)],
     'site-certificate-missing': (_: undefined, host) => [`${host} lacks your certificate for clients, which other database hosts show. Clients that trust only your CA cannot connect there`,
-      `run on ${host}: pgcm certificates clients --client-tls-cert FILE --client-tls-key FILE`],
+      `run on ${host}: pgcm certificates clients --client-tls-cert CERT_FILE --client-tls-key KEY_FILE`],
   },
   'certificate-files': { 'site-certificate-unusable': (v: { error: ForeignText }, host) => [`${host} keeps its last good certificate for clients, because the files cannot be used: ${v.error.text}`, replaceSiteFiles(host)] },
 });

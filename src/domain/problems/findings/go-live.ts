@@ -1,7 +1,7 @@
 import { findings } from '../catalogue.js';
 
 const STEPS = {
-  switchover: "run pgcm failover under your application's load",
+  switchover: "under your application's load, run pgcm failover",
   failover: "switch the primary's host off once",
   verification: 'run pgcm backup verify',
   alerts: 'run pgcm notify setup URL, unless your monitoring alerts you',

@@ -3,6 +3,9 @@ import { findings, problems } from '../catalogue.js';
 import type { ForeignText, Problem } from '../problem.js';
 import type { Names } from './phrases.js';
 
+const COPY_OR_CANCEL =
+  'run with the same arguments as before: pgcm import copy URI. Or run: pgcm cancel import';
+
 type Titled = { id: string; title: string; by: string };
 type Stuck = Titled & { waitsFor: Problem | undefined };
 type Imported = { source: string };
@@ -16,7 +19,7 @@ const TEST_RECEIVER = 'check the receiver, and run there: pgcm notify test';
 // prettier-ignore
 export const importStage = problems({
   'import-still-copies': (v: Imported) => [`the import from ${v.source} has not copied everything yet`,
-    'If it has stopped, repeat pgcm import copy, or run: pgcm cancel import'],
+    `If it has stopped, ${COPY_OR_CANCEL}`],
   'import-still-attached': (v: Imported) => [`the import from ${v.source} is cancelled, but pgcm still sends clients there`,
     'To end that, run: pgcm import detach'],
   'import-awaits-switch': (v: Imported) => [`the import from ${v.source} still sends clients there`,
@@ -46,7 +49,7 @@ export const ofWork = findings({
   },
   'import-stalled': { 'import-replication-fails': (v: { error: ForeignText; side: 'source' | 'cluster' }) => [v.error.text,
     v.side === 'cluster' ? 'pgcm import back --dry-run names the cause. See "Repair the way back" in the manual, or run: pgcm import finish'
-      : 'repeat pgcm import copy, which cures the cause or names it, or run: pgcm cancel import'] },
+      : `to cure the cause or have it named, ${COPY_OR_CANCEL}`] },
   'member-setting': {
     'member-set-to-maintenance': (_: undefined, name) => [`${name} is in maintenance. To end this, run: pgcm maintenance off ${name}`],
     'member-has-priority-0': (_: undefined, name) => [`${name} has priority 0, so it is never synchronous or promoted. To change this, run: pgcm member set ${name} priority=${MEMBER_DEFAULTS.priority}`],

@@ -42,7 +42,7 @@ const cure = ({ cause }: Tried, member: string): string | undefined =>
 function refusal(v: Tried, role: string): string {
   if (v.cause === 'password') return `check the password on the host of the proxy, and ${EXPIRY}`;
   return v.cause === 'no-connect'
-    ? `run on the primary: GRANT CONNECT ON DATABASE, for that database and ${role}`
+    ? `run on the primary: GRANT CONNECT ON DATABASE DATABASE_NAME TO ROLE_NAME, for that database and ${role}`
     : "check this member's pg_hba.conf and log, and the password and CA on the host of the proxy";
 }
 

@@ -66,6 +66,10 @@ export const statusFinding = findings({
     'member-offline-in-manager': () => ['the cluster manager reports this member as offline', seeLogs(false)],
     'member-postgres-unusable': (v: Stream & { state: string }) =>
       withReceiver(`PostgreSQL on this member ${UNUSABLE_STATES.get(v.state) ?? 'is stopped'}`, v),
+    'member-stopped-in-maintenance': (_: undefined, member) => [
+      'PostgreSQL on this member is stopped, and pgcm does not start it during its maintenance',
+      `when the work there is done, run: pgcm maintenance off ${member}`,
+    ],
     'member-without-wal': (v: Stream & { timeline: number | undefined }) =>
       withReceiver(`this standby receives no WAL${v.timeline === undefined ? '' : ` (timeline ${v.timeline})`}`, v),
     'member-slot-taken': (v: Stream & SlotHolder & { slot: string }) => [

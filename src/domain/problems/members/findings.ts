@@ -70,7 +70,10 @@ export const memberFinding = findings({
     ],
   },
   'copy-stopped': {
-    'member-copy-stopped': ({ why }: Because) => [why.text, 'see "A base backup fails" in docs/disks.md'],
+    'member-copy-stopped': ({ why }: Because, member) => [
+      why.text,
+      `remove the cause, and run: pgcm rebuild ${member}. See "A base backup fails" in docs/disks.md`,
+    ],
   },
   'no-sync-standby': {
     'primary-is-only-member': ({ isNative }: { isNative: boolean }) => [

@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict';
 import { chmodSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, before, beforeEach, describe, it } from 'node:test';
+import { after, before, beforeEach, describe, it, type TestContext } from 'node:test';
 import { cures, type AdviceSite } from '../support/advice.js';
+import { Receiver } from '../support/receiver.js';
 import { onCluster } from './advice-sites.js';
 import { BackedUp, ROWS } from './native-backed-up.js';
+import { operatedCluster, type OperatedCluster } from './native-operated.js';
 import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
@@ -22,10 +24,28 @@ describe('the advice about backups and bad pages', () => {
     await hosts.pgcm(0, 'backup', 'wait');
   });
   after(() => hosts.remove());
-  beforeEach(() => hosts.cluster.isComplete());
+  let isLost = false;
+  beforeEach(() => isLost || hosts.cluster.isComplete());
 
   const restores = async (): Promise<void> =>
     assert.equal(await hosts.askCopy('latest'), await hosts.sql(ROWS));
+
+  it(
+    'a cluster that is not live yet',
+    cures('steps-before-going-live', async (t: TestContext) => {
+      const receiver = new Receiver();
+      const url = await receiver.start();
+      t.after(() => receiver.stop());
+      const byHand = async (): Promise<void> => {
+        const primary = await hosts.cluster.primary();
+        await primary.crash();
+        await hosts.cluster.primary(primary);
+        primary.start();
+        await hosts.cluster.isComplete();
+      };
+      return { site, byHand, fill: { URL: url }, check: () => hosts.pgcm(0, 'notify', 'off') };
+    }),
+  );
 
   it(
     'a backup that could not be written',
@@ -102,4 +122,37 @@ describe('the advice about backups and bad pages', () => {
       return { site };
     }),
   );
+
+  describe('in a new cluster from these backups', () => {
+    let restored: OperatedCluster;
+    before(async () => {
+      const kit = join(hosts.folder, 'kit.json');
+      await hosts.pgcm(0, 'backup', 'now');
+      writeFileSync(kit, (await hosts.cluster.member('pg01').pgcm('backup', 'kit')).stdout);
+      isLost = true;
+      await Promise.all(hosts.cluster.members.map((member) => member.crash()));
+      restored = await operatedCluster('', undefined, {
+        members: 2,
+        creation: ['--from-backup', kit, '--force'],
+      });
+    });
+    after(() => restored.remove());
+
+    it(
+      'a retention that is not confirmed',
+      cures('expiry-held-by-kit', async () => {
+        assert.equal((await restored.cluster.member('pg01').pgcm('backup', 'wait')).status, 0);
+        return { site: onCluster(restored.cluster) };
+      }),
+    );
+
+    it(
+      'notifications that are off',
+      cures('notify-off-since-restore', async (t: TestContext) => {
+        const receiver = new Receiver();
+        t.after(() => receiver.stop());
+        return { site: onCluster(restored.cluster), take: [0], fill: { URL: await receiver.start() } };
+      }),
+    );
+  });
 });

@@ -1,11 +1,15 @@
 import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import type { Client } from 'pg';
 import { keys } from '../../src/adapters/etcd/stores/keys.js';
 import { pauseRequest } from '../../src/adapters/etcd/stores/switchover/pause-requests.js';
 import { cures, type AdviceSite, type Fault } from '../support/advice.js';
+import { eventually } from '../support/eventually.js';
 import { onCluster } from './advice-sites.js';
 import { monitoredCluster, type MonitoredCluster } from './monitored-cluster.js';
+import { roles } from './native-mistakes.js';
 import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
@@ -124,6 +128,38 @@ describe('the advice about the clients of a real proxy', () => {
     }),
   );
 
+  /** Starts a job whose switchover waits for a transaction. @returns a function that ends both */
+  async function waiting(t: TestContext, command: string): Promise<() => Promise<unknown>> {
+    await hosts.cluster.isComplete();
+    const client = await pooled(t);
+    await client.query('BEGIN; TABLE orders');
+    const job = hosts.cluster.member('pg01').pgcm(command, '--quiet-timeout', '10m');
+    const waits = async (): Promise<boolean> =>
+      (await site.look()).some(({ code }) => code === 'switchover-awaits-transaction');
+    await eventually(waits, { limit: 120_000, every: 200 });
+    return () => client.query('COMMIT').then(() => job);
+  }
+
+  it(
+    'a job that waits for another',
+    cures('operation-is-queued', async (t: TestContext) => {
+      const release = await waiting(t, 'failover');
+      const restart = hosts.cluster.member('pg01').pgcm('restart');
+      return { site, release, check: async () => assert.notEqual((await restart).status, 0) };
+    }),
+  );
+
+  it(
+    'a job in the way of a switchover',
+    cures('job-before-switchover', async (t: TestContext) => {
+      const primary = await hosts.cluster.primary();
+      const release = await waiting(t, 'restart');
+      const check = async (): Promise<void> =>
+        assert.equal((await hosts.cluster.primary()).name, primary.name);
+      return { site: onCluster(hosts.cluster, ['failover', '--dry-run']), take: [-1], release, check };
+    }),
+  );
+
   it(
     'a pause that a switchover has left',
     cures(['leftover-pause-request', 'leftover-pause'], async (t: TestContext) => {
@@ -141,6 +177,36 @@ describe('the advice about the clients of a real proxy', () => {
   );
 
   it(
+    'a pool that is too small for its clients',
+    cures('pool-stays-full', async (t: TestContext) => {
+      await pgcm('config', 'set', 'max_connections=150', '--restart');
+      let isBusy = true;
+      t.after(() => (isBusy = false));
+      const work = async (): Promise<void> => {
+        const client = await pooled(t);
+        while (isBusy) await client.query('SELECT pg_sleep(0.2)');
+      };
+      const load = Promise.allSettled(Array.from({ length: POOL_SIZE + 8 }, work));
+      const check = async (): Promise<void> => {
+        isBusy = false;
+        assert.deepEqual(
+          (await load).filter(({ status }) => status === 'rejected'),
+          [],
+        );
+      };
+      return { site, check };
+    }),
+  );
+
+  it(
+    'a probe that may not connect',
+    cures('probe-login-fails', async () => {
+      await sql('REVOKE CONNECT ON DATABASE postgres FROM PUBLIC');
+      return { site, fill: { DATABASE_NAME: 'postgres', ROLE_NAME: 'app' } };
+    }),
+  );
+
+  it(
     'a proxy that was removed for good',
     cures('proxy-vanished', async () => {
       await hosts.proxy.end('SIGKILL');
@@ -148,3 +214,18 @@ describe('the advice about the clients of a real proxy', () => {
     }),
   );
 });
+
+// With a probe, its failed login would stand for that of the clients.
+it(
+  'a standby that turns the clients away, because its data is damaged',
+  cures('client-login-refused', async (t: TestContext) => {
+    const hosts = await monitoredCluster(undefined, false);
+    const client = await hosts.bouncer.connect('app');
+    t.after(() => client.end().finally(() => hosts.remove()));
+    await client.query('SELECT');
+    const { third } = await roles(hosts.cluster);
+    const file = join(third.data, 'global/pg_filenode.map');
+    writeFileSync(file, readFileSync(file).fill(0x55));
+    return { site: onCluster(hosts.cluster), check: async () => assert.ok(await third.streams()) };
+  }),
+);

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { after, before, beforeEach, describe, it, type TestContext } from 'node:test';
 import { keys } from '../../src/adapters/etcd/stores/keys.js';
 import { cures, type AdviceSite } from '../support/advice.js';
+import { eventually } from '../support/eventually.js';
 import { onCluster, withPgcm } from './advice-sites.js';
 import { DAMAGES } from './damaged-files.js';
 import type { NativeCluster } from './native-cluster.js';
@@ -59,6 +60,15 @@ describe('the advice about the members of a native cluster', () => {
     cures('member-set-to-maintenance', async () => {
       await pgcm('maintenance', 'on', third.name);
       return { site };
+    }),
+  );
+
+  it(
+    'a member that was stopped in maintenance',
+    cures('member-stopped-in-maintenance', async () => {
+      await pgcm('maintenance', 'on', third.name);
+      process.kill(third.postmaster, 'SIGINT');
+      return { site, check: async () => assert.ok(await third.streams()) };
     }),
   );
 
@@ -140,6 +150,85 @@ describe('the advice about the members of a native cluster', () => {
           assert.ok(Number(await member.ask('SHOW max_connections')) > limit);
       };
       return { site, check };
+    }),
+  );
+
+  it(
+    'a lower limit on a standby that has restarted first',
+    cures('setting-held-for-standby', async () => {
+      await pgcm('config', 'set', 'max_connections=40');
+      await third.crash();
+      third.start();
+      // These members get listen_addresses on the command line, which looks like a value that pgcm holds.
+      const look = async () => (await site.look()).filter(({ text }) => !/of listen_addresses is/.test(text));
+      return { site: { ...site, look }, check: () => assertSetting('max_connections', '40') };
+    }),
+  );
+
+  it(
+    'a value of pgcm config that was edited on one member',
+    cures('setting-not-loaded', async () => {
+      await pgcm('config', 'set', 'work_mem=9MB');
+      const file = join(third.data, 'pgcm.conf');
+      writeFileSync(file, readFileSync(file, 'utf8').replace('9MB', '1MB'));
+      await third.ask('SELECT pg_reload_conf()');
+      return { site, check: () => assertSetting('work_mem', '9MB') };
+    }),
+  );
+
+  it(
+    'a value of pgcm config that a later line overrides',
+    cures('setting-not-loaded', async () => {
+      await pgcm('config', 'set', 'work_mem=10MB');
+      appendFileSync(join(third.data, 'postgresql.conf'), 'work_mem = 1MB\n');
+      await third.ask('SELECT pg_reload_conf()');
+      return { site, check: () => assertSetting('work_mem', '10MB') };
+    }),
+  );
+
+  it(
+    'a privilege that was revoked during maintenance',
+    cures('own-roles-lack-grants', async () => {
+      await pgcm('maintenance', 'on');
+      await primary.ask('REVOKE CONNECT ON DATABASE postgres FROM PUBLIC, replicator');
+      return { site, release: () => pgcm('maintenance', 'off') };
+    }),
+  );
+
+  it(
+    'a damaged database on a standby',
+    cures('database-login-fails', async () => {
+      await primary.ask('CREATE DATABASE shop');
+      const path = `SELECT 'base/' || oid || '/pg_filenode.map' FROM pg_database WHERE datname = 'shop'`;
+      await eventually(async () => (await third.ask(path)) !== undefined);
+      const file = join(third.data, String(await third.ask(path)));
+      writeFileSync(file, readFileSync(file).fill(0x55));
+      return { site };
+    }),
+  );
+
+  it(
+    'a file of the primary that no base backup can read',
+    cures('member-copy-stopped', async () => {
+      const file = join(primary.data, 'notes');
+      writeFileSync(file, '', { mode: 0 });
+      assert.notEqual((await primary.pgcm('rebuild', third.name)).status, 0);
+      return { site, byHand: () => rmSync(file) };
+    }),
+  );
+
+  it(
+    'a primary without its shared memory, and without a successor',
+    cures('primary-cannot-serve', async () => {
+      const rank = async (priority: number): Promise<void> => {
+        for (const { name } of [third, standby])
+          await pgcm('member', 'set', name, `priority=${priority}`, '--force');
+      };
+      await rank(0);
+      const maps = readFileSync(`/proc/${primary.postmaster}/maps`, 'utf8');
+      const ofBackend = String(await primary.ask(`SELECT pg_read_file('/proc/self/maps')`));
+      for (const file of new Set((maps + ofBackend).match(/\/dev\/shm\/PostgreSQL\.\d+/g))) rmSync(file);
+      return { site, release: () => rank(50) };
     }),
   );
 

@@ -178,10 +178,10 @@ describe('the advice about a primary and its standby', () => {
     }),
   );
 
-  const beforeSwitchover = (): AdviceSite =>
+  const beforeSwitchover = (user = 'postgres'): AdviceSite =>
     onServers({ pg01, pg02 }, async () => {
       const { facts } = await realFacts({ pg01, pg02 });
-      const value = await unloggedTables(loginOf(pg01), new AbortController().signal);
+      const value = await unloggedTables({ ...loginOf(pg01), user }, new AbortController().signal);
       return [...lostSlotFindings(facts, 'pg02'), ...unloggedFindings({ kind: 'answer', value }, 'pg01')];
     });
 
@@ -208,6 +208,19 @@ describe('the advice about a primary and its standby', () => {
     cures('resets-unlogged-sequences', async () => {
       await run(pg01, 'CREATE UNLOGGED SEQUENCE numbers', `SELECT nextval('numbers')`);
       return { site: beforeSwitchover(), fill: { '...': 'numbers' } };
+    }),
+  );
+
+  it(
+    'a database that pgcm may not search',
+    cures('databases-not-searched', async () => {
+      await run(
+        pg01,
+        'CREATE ROLE watcher LOGIN',
+        'CREATE DATABASE cache',
+        'REVOKE CONNECT ON DATABASE cache FROM PUBLIC',
+      );
+      return { site: beforeSwitchover('watcher'), fill: { '...': 'cache' } };
     }),
   );
 

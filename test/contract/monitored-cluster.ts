@@ -15,7 +15,7 @@ export interface MonitoredCluster extends OperatedCluster {
 }
 
 /** Three members and an application host, whose daemons all serve HTTP. */
-export async function monitoredCluster(shape?: Shape): Promise<MonitoredCluster> {
+export async function monitoredCluster(shape?: Shape, hasProbe = true): Promise<MonitoredCluster> {
   const operated = await operatedCluster('', (address) => ({ 'http-address': address }), shape);
   const { cluster } = operated;
   await (await cluster.primary()).ask("CREATE ROLE app LOGIN PASSWORD 'app'");
@@ -26,7 +26,7 @@ export async function monitoredCluster(shape?: Shape): Promise<MonitoredCluster>
   const password = join(bouncer.folder, 'password');
   writeFileSync(password, 'app', { mode: 0o600 });
   const options = {
-    ...{ 'probe-user': 'app', 'probe-database': 'postgres', 'probe-password-file': password },
+    ...(hasProbe && { 'probe-user': 'app', 'probe-database': 'postgres', 'probe-password-file': password }),
     ...{ 'proxy-id': 'app01', 'proxy-socket': join(bouncer.folder, 'proxy.sock'), 'destroy-sockets': false },
     ...{ 'etcd-endpoints': cluster.etcd.endpoints.join(), 'http-address': cluster.addressOf(3) },
     ...{

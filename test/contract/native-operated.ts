@@ -13,6 +13,8 @@ export interface OperatedCluster {
 export interface Shape {
   readonly version?: string;
   readonly members?: number;
+  /** More arguments for `pgcm create`. */
+  readonly creation?: readonly string[];
 }
 
 /**
@@ -23,7 +25,7 @@ export interface Shape {
 export async function operatedCluster(
   lines = '',
   more: (address: string) => object | Promise<object> = () => ({}),
-  { version, members = 3 }: Shape = {},
+  { version, members = 3, creation = [] }: Shape = {},
 ): Promise<OperatedCluster> {
   const cluster = await NativeCluster.prepare();
   const numbers = [...Array(members).keys()];
@@ -38,7 +40,7 @@ export async function operatedCluster(
     };
     cluster.addAs((place) => new NativeMember({ ...place, settings, version }), `pg0${number + 1}`);
   }
-  assert.equal((await cluster.member('pg01').pgcm('create')).status, 0);
+  assert.equal((await cluster.member('pg01').pgcm('create', ...creation)).status, 0);
   appendFileSync(join(cluster.member('pg01').data, 'postgresql.conf'), lines);
   for (const member of cluster.members) member.start();
   await cluster.isComplete();

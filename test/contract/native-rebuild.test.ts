@@ -15,8 +15,10 @@ import { open } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { periodically } from '../../src/util/tasks/periodically.js';
+import { cures } from '../support/advice.js';
 import { eventually } from '../support/eventually.js';
 import { copiesOf, follows, limitWal, outrunSlots } from './absence.js';
+import { onCluster } from './advice-sites.js';
 import { BINARIES } from './binaries.js';
 import type { NativeMember } from './native-member.js';
 import { operatedCluster, type OperatedCluster } from './native-operated.js';
@@ -124,18 +126,24 @@ describe('a rebuild in a cluster without backups', () => {
     assert.deepEqual([walFolder(), readdirSync(wal)], [wal, ['lost+found', 'pgcm-1']]);
   });
 
-  it('says in the status if that disk was not mounted, until a rebuild has used the new one', async () => {
-    await replaceDisk(() => root.unmountAll());
-    await rebuild();
-    await statusSays(/pg02: since its data was replaced, the WAL is on the disk of .* nothing is mounted on/);
-    await member.crash();
-    rmSync(wal, { recursive: true });
-    await root.mount(wal);
-    await restart();
-    await rebuild();
-    assert.equal(walFolder(), wal);
-    await statusSays(/since its data was replaced/, false);
-  });
+  it(
+    'says in the status if that disk was not mounted, until a rebuild has used the new one',
+    cures('disk-layout-lost', async () => {
+      await replaceDisk(() => root.unmountAll());
+      await rebuild();
+      await statusSays(
+        /pg02: since its data was replaced, the WAL is on the disk of .* nothing is mounted on/,
+      );
+      const byHand = async (): Promise<void> => {
+        await member.crash();
+        rmSync(wal, { recursive: true });
+        await root.mount(wal);
+        await restart();
+        await site.cluster.isComplete();
+      };
+      return { site: onCluster(site.cluster), byHand, check: () => assert.equal(walFolder(), wal) };
+    }),
+  );
 
   it('needs consent on a disk that is 70 % full, and the status names the command', async () => {
     await primary.ask(`CREATE TABLE big AS SELECT repeat('x', 1000) FROM generate_series(1, 70000)`);

@@ -276,4 +276,16 @@ describe('what holds back VACUUM', () => {
     await run(pg01, 'BEGIN', 'INSERT INTO t VALUES (2)', `PREPARE TRANSACTION 'it''s; gone'`);
     await cure(/held back by the prepared transaction E'it/);
   });
+
+  it(
+    'a query on a standby, behind the slot of that standby',
+    cures('active-slot-lags', async () => {
+      const client = await pg02.connect();
+      client.on('error', () => undefined);
+      await client.query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM t');
+      await useIds(pg01, 1_500);
+      const servers = { pg01, pg02 };
+      return { site: onServers(servers, () => found(/slot/, servers, magnified)) };
+    }),
+  );
 });

@@ -23,7 +23,7 @@ const SQL = /^(SELECT|ALTER|BEGIN|ROLLBACK|GRANT|TABLE|DROP|CREATE|REINDEX|VACUU
 const PROGRAMS = `sudo runuser psql vacuumdb systemctl journalctl timedatectl sysctl apt du ps top patronictl
   cibadmin crm_\\w+ stonith_admin /usr/\\S+`.split(/\s+/);
 const BEGINNING = `(?:pgcm (?:${topics.filter((name) => !['supervise', 'proxy'].includes(name)).join('|')})\\b|(?:${PROGRAMS.join('|')})\\b|${SQL.source.slice(1)})`;
-const ENDING = String.raw`$|(?<!\.)\.(?: |$)|; [a-z]|, (?:and|or|for|when|which)\b|\)| \((?:if|the|to) `;
+const ENDING = String.raw`$|(?<!\.)\.(?: |$)|; [a-z]|, (?:and|or|for|unless|when|which)\b|\)| \((?:if|the|to) `;
 const PIECE = String.raw`'[^']*'|"[^"]*"|\([^()]*\)|.`;
 /** A command follows a colon, or stands in a sentence such as "run pgcm status on pg01". */
 const COMMAND = new RegExp(
@@ -57,10 +57,12 @@ export interface Fault {
   readonly says?: RegExp;
   /** What the advice asks for in prose, such as to correct a file. */
   readonly byHand?: () => unknown;
-  /** The places of the commands that apply, if the advice offers a choice. The first is 0. */
+  /** The places of the commands that apply, if the advice offers a choice. The first is 0, and the last -1. */
   readonly take?: readonly number[];
   /** The values of the placeholders, which are words in capitals, or three dots. */
   readonly fill?: Readonly<Record<Uppercase<string>, string>>;
+  /** Once the finding has gone: ends what only made the fault last, and is a problem of its own. */
+  readonly release?: () => unknown;
   /** Checks that the fault itself has gone. */
   readonly check?: () => unknown;
 }
@@ -82,7 +84,7 @@ function commandsOf({ text, wayOut }: Advised, { take, fill = {} }: Fault): read
   // Some notes have their advice in the text.
   const words = commandsIn(wayOut).length > 0 ? wayOut : text;
   const all = commandsIn(words);
-  const taken = take?.map((at) => all[at] ?? assert.fail(`there is no command ${at} in: ${words}`)) ?? all;
+  const taken = take?.map((at) => all.at(at) ?? assert.fail(`there is no command ${at} in: ${words}`)) ?? all;
   assert.notEqual(taken.length, 0, `there is no command in: ${words}`);
   return taken.map((one) => ({
     ...one,
@@ -111,7 +113,12 @@ export const cures =
     for (const other of others) assert.deepEqual(typed(other), typed(found));
     await fault.byHand?.();
     for (const command of commands) await site.run(command, found);
-    await until(site, `${wanted.join()} has gone after: ${typed(found).join('; ')}`, (all) =>
+    const gone = `${wanted.join()} has gone after: ${typed(found).join('; ')}`;
+    if (fault.release) {
+      await until(site, gone, (all) => all.every(({ code }) => !wanted.includes(code)));
+      await fault.release();
+    }
+    await until(site, gone, (all) =>
       all.every(({ code, isProblem }) => !isProblem && !wanted.includes(code)),
     );
     await fault.check?.();

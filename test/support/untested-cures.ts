@@ -61,23 +61,12 @@ export const untestedCures: Readonly<Record<string, readonly string[]>> = {
     backup-overdue expiry-hold-forgotten first-backup-overdue first-verification-overdue verification-overdue`),
   'the command would change the kernel of the machine that runs the test': codes(`
     open-files-run-out`),
+  "the cgroups of the tests' hosts cannot limit processes": codes(`
+    processes-run-out`),
   'the command is for the time after the switchover, when the finding has gone anyway': codes(`
     leaves-work-half-done loses-statistics session-aborted`),
   'it goes by itself within seconds, so a test could not tell what has cured it': codes(`
     failover-lock-held leftover-move`),
-  'the test is not written yet': codes(`
-    active-slot-lags client-login-refused commits-await-replay database-login-fails databases-not-searched
-    disk-layout-lost expiry-held-by-kit import-replication-fails import-under-way job-before-switchover
-    member-copy-stopped name-shut-out node-proxy-vanished notify-off-since-restore old-postgres-runs
-    operation-is-queued operation-lacks-member operation-without-progress own-roles-lack-grants
-    pool-stays-full primary-cannot-serve probe-login-fails program-exposed program-replaced
-    run-on-application-host setting-held-for-standby setting-not-loaded slow-standby-exchanged
-    slow-standby-kept slow-standby-unrivalled steps-before-going-live template-setting-differs`),
-  'it needs systemd or root on installed hosts, and the step is not written yet': codes(`
-    app-host-shut-down ca-being-replaced certificate-expired certificate-expires etcd-alarm-raised
-    etcd-majority-lost health-checks-missing listens-on-absent-address listens-publicly lost-host-returned
-    manager-sees-no-primary member-keeps-commits member-unreported old-services only-supervise-down
-    option-differs pools-hindered processes-run-out proxy-bouncer-gone site-certificate-missing
-    site-certificate-unusable spare-host-down supervise-and-proxy-down template-section-differs too-few-voters
-    voter-silent`),
+  'it appears only after ten minutes, and its command is that of operation-lacks-member': codes(`
+    operation-without-progress`),
 };

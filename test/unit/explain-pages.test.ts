@@ -5,30 +5,15 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { describe, it } from 'node:test';
 import { manualFiles } from '../../scripts/manual/files.js';
-import { alertKinds } from '../../src/cli/explain/catalogue.js';
-import { findingKinds, rowOf } from '../../src/domain/checks/finding-kinds.js';
 import { packageFile } from '../../src/util/files/package-root.js';
+import { paging, placesIn } from '../support/explained.js';
 import { headingsIn } from '../support/manual.js';
-
-/** The kinds that raise an alert of their own, or belong to one of Prometheus. */
-const paging = [
-  ...new Set([
-    ...Object.keys(findingKinds).filter((kind) => typeof rowOf(kind).alert === 'string'),
-    ...Object.values(alertKinds).flat(),
-  ]),
-];
 
 /** What the program in this folder says about each of these kinds. */
 const explained = (root: string): readonly string[] =>
   execFileSync(process.execPath, [join(root, 'dist/pgcm/main.js'), 'explain', ...paging], {
     encoding: 'utf8',
   }).split('\n\n');
-
-const placesIn = (said: string): readonly { file: string; heading: string }[] =>
-  [...said.matchAll(/^ {2}See +(.*)(?:\n +under "(.*)")?/gm)].map(([, file = '', heading = '']) => ({
-    file,
-    heading,
-  }));
 
 describe('pgcm explain, for each finding that can page somebody', () => {
   it('leads to a page, and to a heading in it', () => {

@@ -1,6 +1,7 @@
 import { isIP } from 'node:net';
 import { acceptsPassword } from '../../adapters/pgbouncer/hba.js';
 import {
+  isSecondLogin,
   liveLogins,
   pairOf,
   planService,
@@ -21,7 +22,14 @@ import { matches } from '../../util/access-rules.js';
 import { scramHash } from '../../util/crypto/scram.js';
 import { requester } from '../../util/requester.js';
 import { askPrimary, changeSpec, specOf, surveyPrimary, type DatabaseRun } from './cluster.js';
-import { bouncerHosts, hasSilentHost, hostNotes, unservedNotes, untilCopied } from './hosts.js';
+import {
+  bouncerHosts,
+  hasSilentHost,
+  hostNotes,
+  requireRuleChecks,
+  unservedNotes,
+  untilCopied,
+} from './hosts.js';
 import { announce, conclude, type ServiceConnection } from './results.js';
 
 /** The rules come first, and the passwords last. So no role can log in before it is limited. */
@@ -29,6 +37,7 @@ export async function add(run: DatabaseRun, names: readonly string[]): Promise<n
   const { context } = run;
   const { config } = context;
   const [survey, hosts, before] = await Promise.all([surveyPrimary(run), bouncerHosts(run), specOf(run)]);
+  if (context.flags?.has('network') === true) requireRuleChecks(hosts);
   const plans = names.map((name) => planService(name, survey));
   const spec = plans.reduce((one, plan) => withService(run, one, plan, survey), before);
   const unlimited = plans.filter(({ name }) => networksOfService(spec.hba, name).length === 0);
@@ -87,7 +96,8 @@ function withService({ context }: DatabaseRun, spec: Spec, plan: ServicePlan, su
   );
   if (networks.length > 0) {
     const hosts = survey.hosts.map(({ address }) => address);
-    return { ...sized, hba: withNetworks(spec.hba, plan.name, networks, hosts) };
+    const seconds = survey.roles.filter(isSecondLogin).map(({ name }) => name);
+    return { ...sized, hba: withNetworks(spec.hba, plan.name, networks, hosts, seconds) };
   }
   // Later, the rule is the administrator's to change.
   if (plan.newRoles.length === 0) return sized;

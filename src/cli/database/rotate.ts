@@ -1,7 +1,6 @@
-import { acceptsPassword } from '../../adapters/pgbouncer/hba.js';
 import { planRotation, settingChanges, type RotationPlan } from '../../adapters/postgres/databases/plans.js';
 import { withSecondLogin } from '../../adapters/postgres/databases/rules.js';
-import type { DatabaseSurvey, SurveyedRule } from '../../adapters/postgres/databases/survey.js';
+import type { DatabaseSurvey } from '../../adapters/postgres/databases/survey.js';
 import { whyNotServable, type HostLogin } from '../../domain/cluster/host-logins.js';
 import { SERVICE_ROLES } from '../../domain/cluster/services.js';
 import { PgcmError } from '../../domain/errors.js';
@@ -18,6 +17,7 @@ import { requireOffered } from './add.js';
 import { askPrimary, changeSpec, specOf, surveyPrimary, type DatabaseRun } from './cluster.js';
 import { accessOf, bouncerHosts, hasSilentHost, hostNotes, untilCopied } from './hosts.js';
 import { announce, conclude, type ServiceConnection } from './results.js';
+import { requireSameRules } from './same-rules.js';
 
 const LISTS_LIMIT: Milliseconds = 30_000;
 
@@ -104,45 +104,6 @@ function withPoolsOf(from: string, to: string, spec: Spec): Spec {
   return ['pool-size', 'pool-mode'].reduce(
     (one, setting) => withPoolSetting(one, `role.${to}.${setting}`, spec.pools?.[`role.${from}.${setting}`]),
     spec,
-  );
-}
-
-/** Whether a rule applies to one of the two logins, but not to the other. */
-function tellsApart({ first, from, to }: RotationPlan, rule: SurveyedRule, survey: DatabaseSurvey): boolean {
-  if (!acceptsPassword(rule) && rule.method !== 'reject') return false;
-  const covers = (role: string): boolean =>
-    rule.users.some(
-      (one) => ['all', role, `+${role}`, `+${first.name}`].includes(one) || isPatternOf(one, role),
-    );
-  const isPersonal =
-    rule.databases.includes('sameuser') && survey.databases.some(({ name }) => name === first.name);
-  return (
-    covers(from.name) !== covers(to) || (isPersonal && covers(to) && !rule.databases.includes(first.name))
-  );
-}
-
-function isPatternOf(entry: string, role: string): boolean {
-  try {
-    return entry.startsWith('/') && new RegExp(entry.slice(1)).test(role);
-  } catch {
-    // PostgreSQL has another dialect.
-    return false;
-  }
-}
-
-/** @throws PgcmError `refused` if the new login would be refused where the present one is admitted, or the reverse */
-function requireSameRules(
-  plan: RotationPlan,
-  survey: DatabaseSurvey,
-  counts: (rule: SurveyedRule) => boolean,
-): void {
-  const rule = survey.rules.find((one) => counts(one) && tellsApart(plan, one, survey));
-  if (rule === undefined) return;
-  const where = rule.isInSpec ? 'with pgcm config edit' : 'on each database host, and run pgcm reload';
-  throw new PgcmError(
-    'refused',
-    `line ${rule.line} of ${survey.rulesFile} on the primary does not treat ${plan.from.name} and ${plan.to} alike. ` +
-      `Name both roles in it, and their database instead of any sameuser. Do that ${where}`,
   );
 }
 

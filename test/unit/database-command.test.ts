@@ -43,6 +43,18 @@ describe('the rules of a service', () => {
     );
   });
 
+  it('come after the refusal of an address, unless a rule before that would hide them', () => {
+    const [blocked, other] = ['host all all 10.1.2.3/32 reject', 'hostssl app app all scram-sha-256'];
+    const placeAmong = (...rules: string[]): number =>
+      withNetworks(rules, 'shop', ['10.1.0.0/16'], []).indexOf(admitting('10.1.0.0/16'));
+    assert.equal(placeAmong(blocked, BROAD), 1);
+    assert.equal(placeAmong(other, blocked, 'host all all all reject'), 2);
+    assert.equal(placeAmong(...withNetworks([blocked], 'shop2', ['10.2.0.0/16'], []).toReversed()), 3);
+    assert.equal(placeAmong(BROAD, blocked), 0);
+    assert.equal(placeAmong('hostssl shop +staff all scram-sha-256', blocked), 0);
+    assert.equal(placeAmong('host all all 0.0.0.0/0 reject'), 0);
+  });
+
   it('keep their place, their second logins and a host that is down, when the network changes', () => {
     const first = 'host all all 10.1.2.3/32 reject';
     const rotated = [first, ...withSecondLogin(limited, 'shop_app', 'shop_app_2')];

@@ -55,6 +55,10 @@ export function withHostRoles(rules: string): string {
   return withRoleNames(rules, (field) => field.replace(NAME, extend));
 }
 
+/** The names in the field for the roles of each rule for TCP, with their quotes. */
+export const roleNamesIn = (rules: string): readonly string[] =>
+  [...rules.matchAll(RULE)].flatMap(([, , field = '']) => field.match(NAME) ?? []);
+
 /** Changes the field for the roles in each rule for TCP. `names` keep their quotes. */
 export function withRoleNames(
   rules: string,

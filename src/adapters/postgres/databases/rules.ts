@@ -1,5 +1,5 @@
 import { escapeIdentifier as quoteName } from 'pg';
-import { withRoleNames } from '../../../domain/cluster/host-logins.js';
+import { roleNamesIn, withRoleNames } from '../../../domain/cluster/host-logins.js';
 import { rolesOfService, secondLoginOf } from '../../../domain/cluster/services.js';
 import { contains, netmaskOf, wholeAddress } from '../../../util/net/networks.js';
 
@@ -34,10 +34,23 @@ const token = (name: string): string =>
     ? name
     : quoteName(name);
 
-/** New rules come first, because a broader one would hide them. Existing ones keep their place. */
+/** A rule with these names in its list of roles can match a role that it does not name. */
+const WIDE_ROLE = /^(all$|"?[+/@])/;
+
+/** Before the first rule that could hide the service's own, but after the administrator's refusals of an address up to there. */
+function firstPlace(rules: readonly string[], name: string): number {
+  const blocksAddress = (rule: string): boolean =>
+    /\sreject\s*(#.*)?$/.test(rule) && !/(\sall|\/0)\s+reject\b/.test(rule);
+  const couldHide = (rule: string): boolean =>
+    !blocksAddress(rule) && roleNamesIn(rule).some((role) => WIDE_ROLE.test(role) || role.includes(name));
+  const end = rules.findIndex((rule) => partsOf(rule)['name'] === undefined && couldHide(rule));
+  return rules.slice(0, end < 0 ? undefined : end).findLastIndex(blocksAddress) + 1;
+}
+
+/** Existing rules keep their place. */
 function replaced(rules: readonly string[], name: string, own: readonly string[]): readonly string[] {
   const isOwn = (rule: string): boolean => partsOf(rule)['name'] === name;
-  const place = Math.max(0, rules.findIndex(isOwn));
+  const place = rules.some(isOwn) ? rules.findIndex(isOwn) : firstPlace(rules, name);
   return rules.filter((rule) => !isOwn(rule)).toSpliced(place, 0, ...own);
 }
 

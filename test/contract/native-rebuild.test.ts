@@ -139,7 +139,6 @@ describe('a rebuild in a cluster without backups', () => {
         rmSync(wal, { recursive: true });
         await root.mount(wal);
         await restart();
-        await site.cluster.isComplete();
       };
       return { site: onCluster(site.cluster), byHand, check: () => assert.equal(walFolder(), wal) };
     }),

@@ -61,6 +61,10 @@ function adapt(root, { rhel, forPlatform }) {
     rmSync(at(path), { recursive: true });
   renameSync(at('usr/share/zsh/vendor-completions'), at('usr/share/zsh/site-functions'));
   edit('usr/lib/systemd/system/pgcm-pgbouncer@.service', (unit) => forPlatform(unit, rhel));
+  // An older logrotate, such as RHEL 9's, may try to replace /dev/null.
+  edit('usr/lib/systemd/system/pgcm-logs.service', (unit) =>
+    unit.replace('--state /dev/null', '--state /run/postgresql/pgcm-logrotate.state'),
+  );
   // PgBouncer runs as postgres, but only the server's package creates that user and its folder for sockets.
   edit(
     'usr/lib/sysusers.d/pgcm.conf',

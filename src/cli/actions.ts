@@ -71,7 +71,7 @@ const actionTexts: Readonly<Partial<Record<Topic, Readonly<Record<string, Action
       about:
         "NAME is a setting of PostgreSQL, sync-mode, sync-standbys or silence-timeout. hba='RULE' adds a rule. " +
         'PostgreSQL validates the change on every member, and the standbys try it before the primary.',
-      example: 'max_connections=300 --restart',
+      example: 'max_connections=600 --restart',
       options: ['member', ...SETTING.options],
       rare: RESTARTING,
     },

@@ -121,7 +121,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   config: {
     examples: [
       'pgcm config set work_mem=16MB',
-      'pgcm config set max_connections=300 --restart',
+      'pgcm config set max_connections=600 --restart',
       "pgcm config set hba='hostssl shop shop 10.0.0.0/24 scram-sha-256'",
       'pgcm config tune --restart',
       'pgcm config rollback',

@@ -120,7 +120,8 @@ export async function prepareDataFolder(
   const access = { owner: 'postgres:postgres', mode: 0o700 };
   await system.folder(places.state, access);
   await system.write(statePath(places.state, 'volume'), `${await volumeOf(dataDirectory)}\n`, onlyPostgres);
-  if (volume === undefined) return;
+  // A server that was taken over has no `volume`, and can lie where postgres may create nothing.
+  if (volume === undefined && isWithin(dataDirectory, platform.postgresHome)) return;
   // Root stays out of the folders of postgres, who could have put links there.
   if (await system.succeeds('install', ['-d', '-m', '700', dataDirectory], { as: 'postgres' })) return;
   // New and old data can then lie beside the data directory. An existing folder may serve others, and keeps its owner.

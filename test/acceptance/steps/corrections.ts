@@ -37,11 +37,7 @@ export async function correctOnlyHost(hosts: Hosts): Promise<void> {
   const listed = await run(hosts, 'only', ['pg_lsclusters --no-header']);
   const [VERSION = '', NAME = '', , , , OLD = ''] = listed.split(/ +/);
   const { database } = tokensIn(await run(hosts, 'only', commandsOf(PAGE, HEADING, { VERSION, NAME, OLD })));
-  const makeDirectory = inlineCommandOf(PAGE, 'Take over an existing server', /^install /);
-  await run(hosts, 'second', [
-    makeDirectory.replace('DATA', '/srv/pgcm/data'),
-    `pgcm join only --token ${database}`,
-  ]);
+  await run(hosts, 'second', [`pgcm join only --token ${database}`]);
   const query = `${AS_APP} -c 'select *, inet_server_port() from kept'`;
   for (const host of ['only', 'second'])
     assert.equal(await run(hosts, host, ['test -e /srv/pgcm/data/PG_VERSION', query]), '7|5433\n');

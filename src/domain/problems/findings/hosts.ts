@@ -38,7 +38,7 @@ export const ofHosts = findings({
     'voter-host-down': (v: SilentVoter) => [`this host (${v.addresses.join(', ')}) seems down: its member of etcd does not answer, nor does its pgcm${loss(v)}`,
       `start that host, or check its network and services${v.hasMajority ? '' : IF_MOST_ARE_LOST}`],
     'voter-silent': (v: SilentVoter & { isHostUp: boolean }) => [`this member of etcd (${v.addresses.join(', ')}) does not answer, or has lost the others${loss(v)}`,
-      `${v.isHostUp ? '' : 'start that host, '}check the firewalls, or run there: systemctl status pgcm-etcd etcd${v.hasMajority ? '. If it has lost its data or has a new address, run there: pgcm repair-etcd' : v.isHostUp ? '' : IF_MOST_ARE_LOST}`],
+      `${v.isHostUp ? '' : 'start that host, or '}run there: systemctl start pgcm-etcd (if you installed etcd yourself: systemctl start etcd). If it runs, check the firewalls${v.hasMajority ? '. If it has lost its data or has a new address, run there: pgcm repair-etcd' : v.isHostUp ? '' : IF_MOST_ARE_LOST}`],
   },
   'not-known': { 'voters-unanswered': () => ['etcd works, but most of its members did not answer this host in time',
     'repeat this command. If this stays, check the load of this host, and its connections to the other members of etcd'] },

@@ -5,17 +5,10 @@ import { dirname, join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { PlaygroundError } from '../errors.js';
 import { toolEnvironment, type RunResult } from '../exec.js';
-import { cacheRoot, makePrivate, playgroundPaths, script } from '../paths.js';
-import { chooseRelease } from '../release.js';
+import { cacheRoot, makePrivate, playgroundPaths, repository, script } from '../paths.js';
 import { endWorld } from '../world-process.js';
-import { ensureBuild } from './build.js';
 import { GuestAgent } from './guest-agent.js';
-import { debianPackage, pgbouncerPackage } from './installed.js';
-
-const preinstalled = {
-  name: 'machine',
-  packages: ['linux-image-cloud-amd64', 'udev', 'procps', 'e2fsprogs', 'qemu-guest-agent', 'qemu-system-x86'],
-};
+import type { Guest, GuestKind } from './guests.js';
 
 /** The addresses are those of qemu's user network. */
 const settings = {
@@ -28,25 +21,28 @@ const settings = {
 /** Software emulation is about ten times slower than this machine. */
 const patientMs = 20 * 60_000;
 
-/** One Debian host in qemu, with its own kernel and disk. It has pgcm.deb and pgbouncer.deb in /srv. */
+/** One Debian host in qemu, with its own kernel and disk. */
 export class Machine {
   readonly #agent: GuestAgent;
   #qemu: { readonly process: ChildProcess; readonly ended: Promise<unknown> } | undefined;
 
   private constructor(
-    private readonly root: string,
+    private readonly guest: Guest,
     private readonly folder: string,
   ) {
     this.#agent = new GuestAgent(join(folder, 'agent'));
   }
 
-  /** The machine is still off. */
-  static async create(environment: NodeJS.ProcessEnv = process.env): Promise<Machine> {
+  /**
+   * The machine is still off.
+   * @param files more files for its disk: their paths there, and here
+   */
+  static async create(kind: GuestKind, files: Readonly<Record<string, string>>): Promise<Machine> {
+    const environment = process.env;
     const paths = playgroundPaths(`machine-${process.pid}`, environment);
     makePrivate(paths.logs);
-    const release = chooseRelease(undefined, environment);
-    const request = { release, preinstalled, environment, paths, signal: new AbortController().signal };
-    const build = await ensureBuild({ ...request, log: () => undefined }).finally(() => endWorld(paths));
+    const context = { environment, paths, signal: new AbortController().signal, log: () => undefined };
+    const guest = await kind(context).finally(() => endWorld(paths));
     const folder = join(cacheRoot(environment), paths.name);
     makePrivate(folder);
     const place = async (path: string): Promise<string> => {
@@ -56,15 +52,16 @@ export class Machine {
     for (const [path, text] of Object.entries(settings)) await writeFile(await place(path), text);
     const wanted = await place('etc/systemd/system/multi-user.target.wants/systemd-networkd.service');
     await symlink('/lib/systemd/system/systemd-networkd.service', wanted);
-    await copyFile(await debianPackage(), await place('srv/pgcm.deb'));
-    await copyFile(await pgbouncerPackage(), await place('srv/pgbouncer.deb'));
-    return new Machine(join(build, 'root'), folder);
+    for (const [path, source] of Object.entries({ ...guest.files, ...files }))
+      await copyFile(source, await place(path));
+    return new Machine(guest, folder);
   }
 
   /** Turns the power on, and waits until the machine has booted. */
   async start(): Promise<void> {
     const namespaces = ['--mount', '--pid', '--net', '--fork', '--kill-child', '--propagation', 'private'];
-    const command = ['unshare', ...namespaces, 'sh', script('machine.sh'), this.root, this.folder];
+    const { root, tools, qemu } = this.guest;
+    const command = ['unshare', ...namespaces, 'sh', script('machine.sh'), root, tools, this.folder, ...qemu];
     // With --pdeathsig, the machine ends with this process.
     const child = spawn('setpriv', ['--pdeathsig', 'KILL', ...command], {
       stdio: ['ignore', 'pipe', 'inherit'],
@@ -90,8 +87,17 @@ export class Machine {
     await this.#qemu?.ended;
   }
 
-  async end(): Promise<void> {
+  /**
+   * Removes the machine. Its console and its logs stay in PGCM_HOST_LOGS, or else in dist/test-results.
+   * @param moreLogs a bash script that prints them
+   */
+  async end(name: string, moreLogs = 'tail --lines +1 /var/log/postgresql/*.log'): Promise<void> {
+    const command = `exec 2>&1; journalctl --output short-iso-precise; ${moreLogs}`;
+    const logs = await this.#agent.run(command, AbortSignal.timeout(180_000)).then(({ stdout }) => stdout, String); // oxfmt-ignore
     await this.kill();
+    const file = join(process.env['PGCM_HOST_LOGS'] || join(repository, 'dist/test-results'), `${name}.log`);
+    await mkdir(dirname(file), { recursive: true });
+    await writeFile(file, `${await this.#output('console')}\n${logs}`);
     await rm(this.folder, { recursive: true, force: true });
   }
 
@@ -107,7 +113,7 @@ export class Machine {
     return stdout.trim();
   }
 
-  /** What programs have written to /dev/ttyS1. It outlasts a power cut. */
+  /** What programs have written to /dev/ttyS1, which only amd64 has. It outlasts a power cut. */
   portOutput(): Promise<string> {
     return this.#output('port');
   }

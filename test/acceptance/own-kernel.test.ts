@@ -1,36 +1,30 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
+import { amd64Guest } from '../../playground/hosts/guests.js';
+import { debianPackage, pgbouncerPackage } from '../../playground/hosts/installed.js';
 import { Machine } from '../../playground/hosts/machine.js';
 import { eventually } from '../support/eventually.js';
+import { INSTALL, patient, PSQL, untilWritable } from './single-host.js';
 
 export const needsMachineAlone = 'the emulation needs all the processor time that it can get';
 
-const psql = (port = 6432): string =>
-  `psql -XAtq -v ON_ERROR_STOP=1 'host=localhost port=${port} dbname=app user=app passfile=/etc/pgcm/app.pgpass'`;
-
 const daemons = ['pgcm-supervise', 'pgcm-proxy', 'pgcm-etcd'];
 const bouncers = ['pgbouncer', 'pgcm-pgbouncer@session', 'pgcm-pgbouncer@read-only'];
-const patient = { limit: 600_000, every: 2_000 };
 
 describe('one host with its own kernel', () => {
   let machine: Machine;
 
   before(async () => {
-    machine = await Machine.create();
-    await machine.start();
-    await machine.check(
-      'cd /srv && DEBIAN_FRONTEND=noninteractive apt-get install --yes ./pgcm.deb --with-source ./pgbouncer.deb',
-    );
-  });
-  after(() => machine.end());
-
-  const sql = (statement: string): Promise<string> => machine.check(`${psql()} -c "${statement}"`);
-
-  const untilWritable = (): Promise<unknown> =>
-    eventually(async () => (await machine.run(`${psql()} -c 'select pg_current_xact_id()'`)).status === 0, {
-      ...patient,
-      what: 'a client can write',
+    machine = await Machine.create(amd64Guest, {
+      'srv/pgcm.deb': await debianPackage(),
+      'srv/pgbouncer.deb': await pgbouncerPackage(),
     });
+    await machine.start();
+    await machine.check(INSTALL);
+  });
+  after(() => machine.end('own-kernel'));
+
+  const sql = (statement: string): Promise<string> => machine.check(`${PSQL} -c "${statement}"`);
 
   const serverPids = (): Promise<string> =>
     machine.check(`systemctl show --property=MainPID --value ${['pgcm-etcd', ...bouncers].join(' ')}`);
@@ -41,7 +35,7 @@ describe('one host with its own kernel', () => {
       show() { echo $1 $(ps -o nice= $2) $(cut -d ' ' -f 3 /proc/$2/autogroup) $(cat /proc/$2/oom_score_adj); }
       for unit in ${[...daemons, ...bouncers].join(' ')}; do show $unit $(systemctl show --property=MainPID --value $unit); done
       show postmaster $(head -n 1 /var/lib/postgresql/*/pgcm/postmaster.pid)
-      show backend $(${psql()} -c 'select pg_backend_pid()')`);
+      show backend $(${PSQL} -c 'select pg_backend_pid()')`);
     assert.deepEqual(found.split('\n'), [
       ...daemons.map((unit) => `${unit} -10 -10 -900`),
       ...bouncers.map((unit) => `${unit} 0 0 -900`),
@@ -71,7 +65,7 @@ describe('one host with its own kernel', () => {
     const pids = await serverPids();
     const hog = "select cardinality(array_agg(repeat('x', 1000000) || n)) from generate_series(1, 10000) n";
     await assert.rejects(sql(hog), /server conn crashed|server closed the connection/);
-    await untilWritable();
+    await untilWritable(machine);
     const victims = await machine.check(`dmesg | grep -o 'Killed process .*' | cut -d ' ' -f 4`);
     assert.equal(victims, '(postgres)');
     assert.equal(await serverPids(), pids);
@@ -86,7 +80,7 @@ describe('one host with its own kernel', () => {
   it('a reboot shuts PostgreSQL down cleanly. Afterwards, clients write, and the priorities are the same', async () => {
     await sql('insert into t values (0)');
     await machine.reboot();
-    await untilWritable();
+    await untilWritable(machine);
     assert.equal(await sql('table t'), '0');
     await checkPriorities();
     const log = await machine.check('grep -o "database system was .*" /var/log/postgresql/postgresql.log');
@@ -96,7 +90,7 @@ describe('one host with its own kernel', () => {
   it('a power cut under writes loses no acknowledged commit', async () => {
     const inserts = "seq --format 'insert into t values (%.0f) returning n;' 1 1000000";
     await machine.check(
-      `cat >/srv/write <<'END'\n${inserts} | ${psql()} >/dev/ttyS1\nEND\nsystemd-run sh /srv/write`,
+      `cat >/srv/write <<'END'\n${inserts} | ${PSQL} >/dev/ttyS1\nEND\nsystemd-run sh /srv/write`,
     );
     const acknowledged = async (): Promise<number> =>
       Number([...(await machine.portOutput()).matchAll(/^(\d+)\r\n/gm)].at(-1)?.[1] ?? 0);
@@ -104,7 +98,7 @@ describe('one host with its own kernel', () => {
     await machine.kill();
     const last = await acknowledged();
     await machine.start();
-    await untilWritable();
+    await untilWritable(machine);
     assert.equal(await sql(`select count(*) from t where n between 1 and ${last}`), String(last));
     assert.match((await machine.run('pgcm status')).stdout, /pg01 +\S+ +primary/);
   });

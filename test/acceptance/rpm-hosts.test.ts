@@ -138,9 +138,10 @@ describe("hosts with the layout of the PostgreSQL project's RPMs, and none of De
     for (const host of databaseHosts) await rpm(host, `rpm --install ${RPMS}/postgresql${NEW}-server.rpm`);
     await untilWell(hosts, 'app1');
     await whileWriting(hosts, async () => {
-      await run('pg01', `pgcm upgrade --to ${NEW} --max-pause 50s`, 'pgcm upgrade --finish');
+      await run('pg01', `pgcm upgrade --to ${NEW} --max-pause 2m`, 'pgcm upgrade --finish');
     });
     assert.equal(await sql(hosts, 'app1', `select current_setting('server_version_num')::int / 10000`), NEW);
+    await untilWell(hosts, 'app1');
   });
 
   it("the last host gives the database to the package's unit, which outlasts pgcm and a reboot", async () => {

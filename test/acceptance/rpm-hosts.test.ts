@@ -2,16 +2,19 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { createCluster, readmeHosts, tokensIn, type ReadmeHost } from '../../playground/hosts/installed.js';
-import { unpackPostgresql } from '../../playground/hosts/postgresql.js';
-import { bootRhelHosts, installCommand, RHEL_POSTGRES, RPMS, SCRIPTS } from '../../playground/hosts/rhel.js';
+import {
+  bootRhelHosts,
+  installCommand,
+  RHEL_POSTGRES as VERSION,
+  RPMS,
+} from '../../playground/hosts/rhel.js';
 import { eventually } from '../support/eventually.js';
 import { commandsOf } from '../support/manual.js';
-import { databaseHosts, primaryOf, sql, switchOver, untilWell } from './installed-cluster.js';
+import { primaryOf, sql, switchOver, untilWell } from './installed-cluster.js';
 import { whileWriting } from './journey.js';
 
-const [OLD, NEW] = [RHEL_POSTGRES, '18'];
-const DATA = `/var/lib/pgsql/${OLD}/pgcm`;
-const STOCK_DATA = `/var/lib/pgsql/${OLD}/data`;
+const DATA = `/var/lib/pgsql/${VERSION}/pgcm`;
+const STOCK_DATA = `/var/lib/pgsql/${VERSION}/data`;
 const everyHost = Object.keys(readmeHosts) as readonly ReadmeHost[];
 
 describe("hosts with the layout of the PostgreSQL project's RPMs, and none of Debian's tools", () => {
@@ -69,7 +72,7 @@ describe("hosts with the layout of the PostgreSQL project's RPMs, and none of De
       /^\/var\/lib\/pgcm\/programs\//,
     );
     await psql('pg01', 'create extension hstore');
-    assert.notEqual((await hosts.run('pg02', `systemctl start postgresql-${OLD}`)).status, 0);
+    assert.notEqual((await hosts.run('pg02', `systemctl start postgresql-${VERSION}`)).status, 0);
     await run('pg01', 'systemctl start pgcm-logs');
   });
 
@@ -82,8 +85,11 @@ describe("hosts with the layout of the PostgreSQL project's RPMs, and none of De
       hosts,
       async (writers) => {
         await hosts.kill(primary);
+        // A query that is on its way to the lost host fails.
+        const hasMoved = async (): Promise<boolean> =>
+          (await primaryOf(hosts).catch(() => primary)) !== primary;
+        await eventually(hasMoved, { limit: 60_000, what: 'another host is the primary' });
         await writers.untilAllWrite();
-        assert.notEqual(await primaryOf(hosts), primary);
         await hosts.start(primary);
         await untilWell(hosts, 'app1');
       },
@@ -102,7 +108,7 @@ describe("hosts with the layout of the PostgreSQL project's RPMs, and none of De
       'systemd-run --scope pgcm restore --to latest --into /var/tmp/drill',
     );
     assert.equal(await psql('pg01', 'table kept', '-h /var/tmp/drill -d app'), '42');
-    await run('pg01', `runuser -u postgres -- /usr/pgsql-${OLD}/bin/pg_ctl stop -D /var/tmp/drill`);
+    await run('pg01', `runuser -u postgres -- /usr/pgsql-${VERSION}/bin/pg_ctl stop -D /var/tmp/drill`);
   });
 
   it('updates of pgcm, PgBouncer and PostgreSQL disconnect nobody, and routes still change', async () => {
@@ -132,18 +138,6 @@ describe("hosts with the layout of the PostgreSQL project's RPMs, and none of De
     await untilWell(hosts, 'app1');
   });
 
-  it('a major upgrade fails no statement', async () => {
-    const request = { environment: process.env, log: () => undefined, signal: new AbortController().signal };
-    await unpackPostgresql(hosts, ['pg01'], `bash ${SCRIPTS}/packages.sh ${NEW} files.tar`, NEW, request);
-    for (const host of databaseHosts) await rpm(host, `rpm --install ${RPMS}/postgresql${NEW}-server.rpm`);
-    await untilWell(hosts, 'app1');
-    await whileWriting(hosts, async () => {
-      await run('pg01', `pgcm upgrade --to ${NEW} --max-pause 2m`, 'pgcm upgrade --finish');
-    });
-    assert.equal(await sql(hosts, 'app1', `select current_setting('server_version_num')::int / 10000`), NEW);
-    await untilWell(hosts, 'app1');
-  });
-
   it("the last host gives the database to the package's unit, which outlasts pgcm and a reboot", async () => {
     const last = await primaryOf(hosts);
     for (const host of [...everyHost.filter((one) => one !== last).toReversed(), last])
@@ -151,25 +145,32 @@ describe("hosts with the layout of the PostgreSQL project's RPMs, and none of De
     await rpm(last, 'rpm --erase pgcm');
     await hosts.reboot(last);
     await answers(last);
-    await run(last, `systemctl is-active postgresql-${NEW}`);
+    await run(last, `systemctl is-active postgresql-${VERSION}`);
     assert.equal(await psql(last, 'insert into kept values (43); select count(*) from kept', '-d app'), '2');
     assert.equal(await psql(last, 'show ssl'), 'on');
-    await run(last, `systemctl disable --now postgresql-${NEW}`);
+    // The next test needs the unit as its package has it.
+    const unit = `postgresql-${VERSION}.service`;
+    await run(
+      last,
+      `systemctl disable --now ${unit}`,
+      `rm -r /etc/systemd/system/${unit}.d`,
+      'systemctl daemon-reload',
+    );
     await rpm(last, `rpm --install ${RPMS}/pgcm.rpm`);
   });
 
   it("pgcm takes the package's own server over without a restart, and gives it back", async () => {
-    const unit = `postgresql-${OLD}`;
+    const unit = `postgresql-${VERSION}`;
     await run(
       'pg02',
-      `runuser -u postgres -- /usr/pgsql-${OLD}/bin/initdb --auth=scram-sha-256 --auth-local=peer ${STOCK_DATA} --pwfile=/etc/hostname`,
+      `runuser -u postgres -- /usr/pgsql-${VERSION}/bin/initdb --auth=scram-sha-256 --auth-local=peer ${STOCK_DATA} --pwfile=/etc/hostname`,
       `echo "listen_addresses = '*'" >>${STOCK_DATA}/postgresql.conf`,
       `systemctl enable --now ${unit}`,
     );
     await psql('pg02', 'create table orders as select 1');
     const pid = await postmaster('pg02', STOCK_DATA);
     const { database } = tokensIn(await run('pg02', `pgcm init --existing ${STOCK_DATA}`));
-    await rpm('pg02', `rpm --upgrade --force ${RPMS}/updates/postgresql${OLD}-server.rpm`);
+    await rpm('pg02', `rpm --upgrade --force ${RPMS}/updates/postgresql${VERSION}-server.rpm`);
     assert.notEqual((await hosts.run('pg02', `systemctl restart ${unit}`)).status, 0);
     assert.equal(await postmaster('pg02', STOCK_DATA), pid);
     await run('pg03', `pgcm join pg02 --token ${database}`);

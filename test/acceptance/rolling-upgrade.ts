@@ -11,6 +11,7 @@ import {
 import { lastRelease } from '../../playground/last-release.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
+import { upgradeSteps } from '../support/upgrade-steps.js';
 import {
   databaseHosts,
   logsIn,
@@ -67,6 +68,7 @@ export const checksum = "select count(*), md5(string_agg(word, '' order by id)) 
 
 /** Declares the tests of an upgrade from a released package, host by host, while clients write on every host. */
 export function rollingUpgrade({ commit, keepsDebiansPgbouncer }: Release, further: FurtherTests): void {
+  const steps = upgradeSteps();
   let hosts: Hosts | undefined;
   let current: string;
   let writers: Writers;
@@ -114,7 +116,8 @@ export function rollingUpgrade({ commit, keepsDebiansPgbouncer }: Release, furth
     await untilWell(cluster(), host);
     const before = await processes(host);
     await cluster().copy(current, host, '/root/pgcm.deb');
-    const said = await cluster().check(host, 'apt install --yes ./pgcm.deb', { timeoutMs: 300_000 });
+    // The input answers apt's question.
+    const said = await cluster().check(host, steps.install, { timeoutMs: 300_000, input: 'y\n' });
     upgraded.add(host);
     assert.match(said, /^1 upgraded|Upgrading: 1,/m);
     assert.equal(
@@ -145,6 +148,7 @@ export function rollingUpgrade({ commit, keepsDebiansPgbouncer }: Release, furth
     await switchOverUnderLoad(oldHost(), standby);
     assert.equal(await primaryOf(cluster()), standby);
     await switchOverUnderLoad(standby);
+    assert.ok(!upgraded.has(await primaryOf(cluster())));
   });
 
   it('after the upgrade of the running primary, both builds can command a switchover', async () => {

@@ -1,18 +1,25 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
+import type { Hosts } from '../../playground/hosts/hosts.js';
 import { addEmptyHost, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { lastRelease } from '../../playground/last-release.js';
 import { databaseHosts, primaryOf, sql, untilWell } from './installed-cluster.js';
 import { bouncerPids, checkEndpoints } from './installed-endpoints.js';
+import { ETCDCTL, etcdVersion, PACKAGED } from './installed-etcd.js';
 import { checksum, rollingUpgrade, type Release, type Upgraded } from './rolling-upgrade.js';
+import { keys } from '../../src/adapters/etcd/stores/keys.js';
+import { LOG_LINE_PREFIX } from '../../src/adapters/postgres/output/log-pieces.js';
 import { events } from '../../src/domain/events.js';
 import { eventually } from '../support/eventually.js';
+import { upgradeSteps } from '../support/upgrade-steps.js';
 
 export const needsMachineAlone = 'clients write on all four hosts, while the packages are installed';
 
 const release: Release = { commit: lastRelease, keepsDebiansPgbouncer: false };
 
+const steps = upgradeSteps();
+const everyHost = [...databaseHosts, 'app1'] as const;
 const patient = { timeoutMs: 600_000 };
 const builds = "select string_agg(build, ' ' order by build desc) from marks";
 
@@ -20,12 +27,18 @@ const builds = "select string_agg(build, ' ' order by build desc) from marks";
 let saved: { kit: string; time: string; rows: string; backups: string };
 const listBackups = 'ls -d /mnt/shared/backups/backup/*/20*';
 
-describe('a rolling upgrade from the last release', () =>
+const password = 'of-the-migrator';
+const asMigrator = 'host=localhost port=6432 dbname=app user=migrator';
+
+const asSuperuser = (hosts: Hosts, host: ReadmeHost, input: string): Promise<string> =>
+  hosts.check(host, 'cd / && runuser -u postgres -- psql -XAtq -v ON_ERROR_STOP=1', { input });
+
+describe('a rolling upgrade from the last release, as the changelog describes it', () =>
   rollingUpgrade(release, {
     before: backupTests,
     mixed: operationTests,
-    underLoad: updateTests,
-    last: restoreTests,
+    underLoad: (upgraded) => [preparationTests, updateTests].forEach((declare) => declare(upgraded)),
+    last: (upgraded) => [settingTests, restoreTests].forEach((declare) => declare(upgraded)),
   }));
 
 function backupTests({ cluster }: Upgraded): void {
@@ -91,7 +104,7 @@ function restoreTests({ cluster }: Upgraded): void {
   });
 
   it("when all hosts are gone, the release's kit and backup get the commits of both builds back", async () => {
-    for (const host of [...databaseHosts, 'app1']) await cluster().kill(host);
+    for (const host of everyHost) await cluster().kill(host);
     const host = 'new1' as ReadmeHost;
     const run = (command: string): Promise<string> => cluster().check(host, command, patient);
     await addEmptyHost(cluster(), host);
@@ -104,37 +117,62 @@ function restoreTests({ cluster }: Upgraded): void {
   });
 }
 
+function preparationTests({ cluster }: Upgraded): void {
+  it("the dry run names an unlogged table, and passes after the changelog's remedy", async () => {
+    await sql(cluster(), 'app1', 'create unlogged table sessions as select 1 as id');
+    await untilWell(cluster(), 'pg01');
+    const refused = await cluster().run('pg01', steps.trySwitchover);
+    assert.equal(refused.status, 3, refused.stdout + refused.stderr);
+    assert.match(refused.stdout, /app\.public\.sessions/);
+    await asSuperuser(cluster(), await primaryOf(cluster()), steps.acceptLoss);
+    // Unlike a switchover, a dry run does not wait for a transient problem to clear.
+    const passes = async (): Promise<boolean> =>
+      (await cluster().run('pg01', steps.trySwitchover)).status === 0;
+    await eventually(passes, { limit: 30_000, every: 500, what: 'the dry run passes' });
+    await sql(cluster(), 'app1', 'drop table sessions');
+  });
+
+  it('a privileged role is named for a host that is still open', async () => {
+    const primary = await primaryOf(cluster());
+    await asSuperuser(cluster(), primary, `create role migrator login createrole password '${password}'`);
+    await cluster().check(primary, steps.serveRole);
+  });
+}
+
 function updateTests({ cluster, switchOverUnderLoad }: Upgraded): void {
   it('update-setup begins on the primary, and asks before it refuses a connected client', async () => {
     await untilWell(cluster(), 'app1');
-    assert.match(await cluster().check('app1', 'pgcm update-setup'), /app1 is not closed yet/);
+    assert.match(await cluster().check('app1', steps.close), /app1 is not closed yet/);
     const primary = await primaryOf(cluster());
     const psql = (port: number): string =>
       `psql -XAt 'host=${primary} port=${port} user=app dbname=app passfile=/etc/pgcm/app.pgpass sslmode=disable'`;
-    const sleeping = "select count(*) from pg_stat_activity where query = 'select pg_sleep(20)'";
+    const sleeping = "select count(*) from pg_stat_activity where query = 'select pg_sleep(30)'";
     const clients = [5432, 6433].map((port) =>
-      cluster().check('app1', `${psql(port)} -c 'select pg_sleep(20)'`),
+      cluster().check('app1', `${psql(port)} -c 'select pg_sleep(30)'`),
     );
     await eventually(async () => (await sql(cluster(), 'app1', sleeping)) === '2', {
       limit: 15_000,
       every: 200,
     });
-    const { status, stdout } = await cluster().run(primary, 'pgcm update-setup');
+    const listed = /5432 +app +app +10\.0\.0\.4 +no\n +6433 +app +app +10\.0\.0\.4 +no\n\n/;
+    assert.match(await cluster().check(primary, steps.tryClosing), listed);
+    const { status, stdout } = await cluster().run(primary, steps.close);
     assert.notEqual(status, 0);
-    assert.match(stdout, /5432 +app +app +10\.0\.0\.4 +no\n +6433 +app +app +10\.0\.0\.4 +no\n\n/);
+    assert.match(stdout, listed);
     await cluster().check('app1', `${psql(6432)} -c 'select 1'`);
-    await cluster().check(primary, 'pgcm update-setup --yes');
+    await cluster().check(primary, `${steps.close} --yes`);
     await Promise.all(clients);
     for (const port of [5432, 6432, 6433, 6434])
       assert.match((await cluster().run('app1', `${psql(port)} -c 'select 1'`)).stderr, /reject/);
   });
 
   it('update-setup closes each host, and restarts no PgBouncer', async () => {
-    for (const host of [...databaseHosts, 'app1'] as const) {
+    for (const host of everyHost) {
       await untilWell(cluster(), host);
       const pids = await bouncerPids(cluster(), host);
       // Nobody has edited the template, so no value may pass for the site's own.
-      assert.doesNotMatch(await cluster().check(host, 'pgcm update-setup'), /^ {2}keep |not closed/m);
+      for (const command of [steps.tryClosing, steps.close])
+        assert.doesNotMatch(await cluster().check(host, command), /^ {2}keep |not closed/m);
       assert.match(await cluster().check(host, 'cat /etc/pgbouncer/pgbouncer.ini'), /^auth_type = hba$/m);
       await checkEndpoints(cluster(), host);
       assert.deepEqual(await bouncerPids(cluster(), host), pids);
@@ -145,25 +183,49 @@ function updateTests({ cluster, switchOverUnderLoad }: Upgraded): void {
     await switchOverUnderLoad('pg02');
   });
 
-  it('etcd restarts on one host at a time, as the changelog asks', async () => {
+  it('a privileged role can log in only through the host that names it', async () => {
+    const logIn = (host: ReadmeHost) =>
+      cluster().run(host, `PGPASSWORD=${password} psql -XAtw -c 'select 1' '${asMigrator}'`);
+    await eventually(async () => (await logIn('app1')).stdout === '1\n', { limit: 30_000, every: 500 });
+    assert.match((await logIn('pg02')).stderr, /FATAL/);
+  });
+
+  it("the last step starts the package's etcd, and restarts no PgBouncer", async (t) => {
+    const pids = () => Promise.all(everyHost.map((host) => bouncerPids(cluster(), host)));
+    const before = await pids();
+    const packaged = await etcdVersion(cluster(), 'pg01', PACKAGED);
+    assert.notEqual(await etcdVersion(cluster(), 'pg01'), packaged);
+    await untilWell(cluster(), 'pg01');
+    t.diagnostic(await cluster().check('pg01', steps.restart, patient));
     for (const host of databaseHosts) {
-      await cluster().check(host, 'systemctl restart pgcm-etcd');
-      await untilWell(cluster(), host);
+      assert.equal(await etcdVersion(cluster(), host), packaged, host);
       const nice = 'ps -o nice= "$(systemctl show --value -p MainPID pgcm-etcd)"';
       assert.equal(Number(await cluster().check(host, nice)), -10);
     }
+    assert.deepEqual(await pids(), before);
+    await switchOverUnderLoad('pg03');
   });
 
-  it('pgcm restart --pending works as the last step of the update, and for a new setting', async (t) => {
-    const pgcm = async (words: string): Promise<string> => {
-      await untilWell(cluster(), 'pg01');
-      return cluster().check('pg01', `pgcm ${words}`, patient);
-    };
+  it('a new setting takes effect with a rolling restart', async (t) => {
     await sql(cluster(), 'app1', "insert into marks values ('new')");
-    t.diagnostic(await pgcm('restart --pending'));
-    await pgcm('config set max_locks_per_transaction=70');
+    await untilWell(cluster(), 'pg01');
+    await cluster().check('pg01', 'pgcm config set max_locks_per_transaction=70', patient);
     t.diagnostic(await cluster().check('pg01', 'pgcm restart --pending', patient));
-    const show = "cd / && runuser -u postgres -- psql -XAtc 'show max_locks_per_transaction'";
-    for (const host of databaseHosts) assert.equal(await cluster().check(host, show), '70\n', host);
+    for (const host of databaseHosts)
+      assert.equal(await asSuperuser(cluster(), host, 'show max_locks_per_transaction'), '70\n', host);
+  });
+}
+
+function settingTests({ cluster }: Upgraded): void {
+  it("the changelog's commands keep the old silence-timeout, and name the clients in the log", async () => {
+    await cluster().check('pg01', steps.nameClients, patient);
+    const prefix = await asSuperuser(cluster(), 'pg01', 'show log_line_prefix');
+    assert.equal(prefix, `${LOG_LINE_PREFIX}\n`);
+    await cluster().check('pg01', steps.keepSilence, patient);
+    const topology = `${ETCDCTL} get --print-value-only ${keys.topology}`;
+    const isInForce = async (): Promise<boolean> =>
+      /"silence_timeout_ms":500\b/.test(await cluster().check('pg01', topology));
+    await eventually(isInForce, { limit: 30_000, every: 500 });
+    await untilWell(cluster(), 'pg01');
   });
 }

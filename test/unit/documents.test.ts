@@ -22,6 +22,7 @@ import {
   spansIn,
   textOf,
 } from '../support/manual.js';
+import { upgradeSteps } from '../support/upgrade-steps.js';
 
 const root = packageFile('.');
 
@@ -180,6 +181,7 @@ describe('the commands and options in the documentation', () => {
   it('that the tests of installed hosts run are where these tests look for them', () => {
     assert.equal(commandsOf('docs/operations.md', 'Check the cluster')[0], 'pgcm status');
     assert.equal(commandsOf('docs/operations.md', 'Move the primary')[0], 'pgcm failover');
+    assert.equal(upgradeSteps().serveRole, "pgcm roles app1 '*' migrator");
     const ofVip = (pattern: RegExp): string =>
       inlineCommandOf('docs/vip.md', 'Show, change and remove it', pattern);
     assert.deepEqual([/^pgcm vip 10/, /--remove/].map(ofVip), ['pgcm vip 10.0.0.101', 'pgcm vip --remove']);

@@ -89,8 +89,9 @@ const status = await runProgram('bench', async (signal) => {
   if (bench === 'pooler') {
     const seconds = wholeNumber('seconds', values.seconds ?? '10', 1);
     const clients = wholeNumber('clients', values.clients ?? '8', 1);
+    const { release, against } = values;
     console.log(
-      JSON.stringify(await benchPooler({ runs, seconds, clients, release: values.release, print, signal })),
+      JSON.stringify(await benchPooler({ runs, seconds, clients, release, against, print, signal })),
     );
     return 0;
   }

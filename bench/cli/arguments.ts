@@ -79,7 +79,7 @@ const onlyFor: readonly (readonly [Option, readonly string[]])[] = [
   ['silence-timeout', ['loss', 'weather']],
   ['equal-priority', ['switchover']],
   ['block', ['switchover', 'loss', 'idle']],
-  ['against', ['switchover', 'loss', 'idle', 'overview', 'commands']],
+  ['against', ['switchover', 'loss', 'idle', 'overview', 'commands', 'pooler', 'size']],
   ['size', ['commands']],
   ['backups', ['switchover', 'loss', 'idle']],
 ];

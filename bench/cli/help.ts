@@ -37,6 +37,7 @@ Benchmarks
               backup, verify, switchover, rejoin, restart, rebuild, basebackup, restore and patroni. --runs (1) repeats
               the switchover and both rejoins, which are compared from the start of the cluster manager's service.
               --dirty is the megabytes that change after the last checkpoint (a quarter of the data).
+              --against COMMIT repeats pgcm's steps with that commit.
               It fails if a write is lost. The hosts share a disk of 40 GB, which must hold five copies and their WAL.
   routes      How fast do many proxies redirect their PgBouncer when the primary changes?
   idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?
@@ -177,6 +178,7 @@ Options of \`pooler\`
   --runs N            number of runs for each workload and each way to connect (5)
   --seconds SECONDS   length of one run (10)
   --clients N         number of pgbench's connections (8)
+  --against COMMIT    afterwards, measure the endpoints of this commit as it installs them
   The report contains:
   tps                 transactions per second
   percent_of_direct   tps, compared with the neighbouring run without PgBouncer

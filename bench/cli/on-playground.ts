@@ -45,7 +45,7 @@ export function benchOnPlayground(bench: Name, values: Values, output: Output): 
       relations: wholeNumber('relations', values.relations ?? '15000', 20),
     };
     const only = someOf('only', values.only, sizeSteps);
-    return benchSize(choice, { runs, shape, only, ...output });
+    return benchSize(choice, { runs, shape, only, against: values.against, ...output });
   }
   if (bench === 'archive') {
     const seconds = wholeNumber('seconds', values.seconds ?? '300', 10);

@@ -21,14 +21,15 @@ export interface PoolerFigures extends Pick<PoolerRun, 'workload' | 'way'> {
   readonly primary_cpu_us: Spread;
 }
 
-/** One entry for each workload and way. */
+/** One entry for each workload and way that was measured. */
 export function poolerFigures(runs: readonly PoolerRun[]): PoolerFigures[] {
   return [...new Set(runs.map(({ workload }) => workload))].flatMap((workload) => {
     const of = (way: PoolerRun['way']): readonly PoolerRun[] =>
       runs.filter((run) => run.workload === workload && run.way === way);
     const direct = (round: number): number =>
       of('direct').find((run) => run.round === round)?.tps ?? Number.NaN;
-    return (['direct', 'pooled', 'no-reset', 'session'] as const).map((way) => ({
+    const ways = (['direct', 'pooled', 'no-reset', 'session'] as const).filter((way) => of(way).length > 0);
+    return ways.map((way) => ({
       workload,
       way,
       tps: spread(of(way).map(({ tps }) => tps)),

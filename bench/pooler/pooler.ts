@@ -1,7 +1,9 @@
 /** `bench pooler`: measures what PgBouncer costs, on the cluster that the README installs. */
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { bootReadmeHosts, createCluster } from '../../playground/hosts/installed.js';
+import { releasedPackage } from '../../playground/hosts/released-package.js';
 import { runNumbers } from '../common/benchmark.js';
+import { hashOf } from '../common/other-build.js';
 import { poolerFigures, readPgbench, type PoolerFigures, type PoolerRun } from './pooler-figures.js';
 
 export interface PoolerOptions {
@@ -9,35 +11,53 @@ export interface PoolerOptions {
   readonly seconds: number;
   readonly clients: number;
   readonly release: string | undefined;
+  /** Any name that git has for another commit to measure. */
+  readonly against: string | undefined;
   readonly print: (line: string) => void;
   readonly signal: AbortSignal;
 }
 
-export interface PoolerReport {
-  readonly bench: 'pooler';
+interface BuildFigures {
   readonly pgbouncer: string;
-  readonly clients: number;
   readonly results: readonly PoolerFigures[];
 }
 
+export interface PoolerReport extends BuildFigures {
+  readonly bench: 'pooler';
+  readonly clients: number;
+  readonly against: (BuildFigures & { readonly commit: string }) | undefined;
+}
+
 /** A new cluster has its primary on pg01. */
-const ways = [
+const allWays = [
   { way: 'direct', host: 'pg01', port: 5432, unit: undefined },
   { way: 'pooled', host: 'localhost', port: 6432, unit: 'pgbouncer' },
   { way: 'no-reset', host: 'localhost', port: 6432, unit: 'pgbouncer' },
   { way: 'session', host: 'localhost', port: 6433, unit: 'pgcm-pgbouncer@session' },
 ] as const;
 
-type Way = (typeof ways)[number];
+type Way = (typeof allWays)[number];
 
 const workloads = ['select-only', 'tpcb-like'] as const;
 const scale = 10;
 
 export async function benchPooler(options: PoolerOptions): Promise<PoolerReport> {
-  const { runs, clients, release, print, signal } = options;
+  const { clients, signal } = options;
+  const commit = options.against === undefined ? undefined : await hashOf(options.against, signal);
+  const own = await measureBuild(undefined, options);
+  const against = commit === undefined ? undefined : { commit, ...(await measureBuild(commit, options)) };
+  return { bench: 'pooler', clients, ...own, against };
+}
+
+/** Another commit may have another reset, so it keeps the settings that it has installed. */
+async function measureBuild(commit: string | undefined, options: PoolerOptions): Promise<BuildFigures> {
+  const { runs, release, print, signal } = options;
+  const ways = allWays.filter(({ way }) => commit === undefined || way !== 'no-reset');
+  print(`== ${commit === undefined ? 'this checkout' : `commit ${commit}`}`);
   const hosts = await bootReadmeHosts({
     name: 'bench-pooler',
     isInstalled: true,
+    ...(commit !== undefined && { file: await releasedPackage(commit), keepsDebiansPgbouncer: false }),
     release,
     log: print,
     signal,
@@ -45,18 +65,19 @@ export async function benchPooler(options: PoolerOptions): Promise<PoolerReport>
   try {
     await createCluster(hosts, (line) => print(line.replace(/ --token \S+/, '')));
     print("creating pgbench's tables");
-    await hosts.check('app1', pgbench(ways[0], `--initialize --quiet --scale=${scale}`), {
+    await hosts.check('app1', pgbench(allWays[0], `--initialize --quiet --scale=${scale}`), {
       timeoutMs: 600_000,
       signal,
     });
     const measured: PoolerRun[] = [];
     for (const workload of workloads) {
       // This run fills the caches, and opens the pooled connections.
-      await measure(hosts, ways[1], workload, options);
+      await measure(hosts, allWays[1], workload, options);
       for (const round of runNumbers(runs)) {
         // The order changes in each round, so that no way always comes first.
         const first = round % ways.length;
         for (const way of [...ways.slice(first), ...ways.slice(0, first)]) {
+          if (commit === undefined && way.unit === 'pgbouncer') await setReset(hosts, way.way === 'pooled');
           const run = { round, ...(await measure(hosts, way, workload, options)) };
           print(`${workload}, ${run.way}, run ${round}: ${Math.round(run.tps)} transactions per second`);
           measured.push(run);
@@ -64,7 +85,7 @@ export async function benchPooler(options: PoolerOptions): Promise<PoolerReport>
       }
     }
     const [pgbouncer = ''] = (await hosts.check('app1', 'pgbouncer --version')).split('\n');
-    return { bench: 'pooler', pgbouncer, clients, results: poolerFigures(measured) };
+    return { pgbouncer, results: poolerFigures(measured) };
   } finally {
     await hosts.end();
   }
@@ -77,7 +98,6 @@ async function measure(
   { seconds, clients, signal }: PoolerOptions,
 ): Promise<Omit<PoolerRun, 'round'>> {
   const command = pgbench(way, `--no-vacuum --builtin=${workload} --client=${clients} --time=${seconds}`);
-  if (way.unit === 'pgbouncer') await setReset(hosts, way.way === 'pooled');
   const cpuTimes = (): Promise<[number, number]> =>
     Promise.all([cpuMicroseconds(hosts, 'app1', way.unit), cpuMicroseconds(hosts, 'pg01', 'system.slice')]);
   const before = await cpuTimes();

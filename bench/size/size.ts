@@ -5,6 +5,7 @@ import { configure, rolesOf } from '../cluster/cluster.js';
 import { describeSilence, silenceOf } from '../cluster/silence.js';
 import { withPlayground, type PlaygroundChoice } from '../cluster/with-playground.js';
 import { lostAndDoubt } from '../common/measure.js';
+import { hashOf } from '../common/other-build.js';
 import { idsOnNode, makeTables } from '../load/under-load.js';
 import { Jobs, sizeSteps, untilComplete, type SizeStep } from './jobs.js';
 import { patroniRejoin } from './patroni-rejoin.js';
@@ -18,6 +19,8 @@ export interface SizeOptions {
   readonly runs: number;
   readonly shape: Shape;
   readonly only: readonly SizeStep[];
+  /** Any name that git has for another commit to measure. */
+  readonly against: string | undefined;
   readonly print: (line: string) => void;
   readonly signal: AbortSignal;
 }
@@ -32,23 +35,29 @@ interface OwnFigures {
 interface SizeReport extends OwnFigures {
   readonly bench: 'size';
   readonly relations: number;
+  readonly against: (OwnFigures & { readonly commit: string }) | undefined;
   readonly patroni: readonly Details[];
   readonly ratios: Ratios;
 }
 
 /** One cluster runs at a time. */
 export async function benchSize(choice: PlaygroundChoice, options: SizeOptions): Promise<SizeReport> {
-  const { runs, shape, only, print } = options;
-  const own = only.some((step) => step !== 'patroni')
-    ? await withPlayground({ ...choice, installed: { isOnDisk: true } }, (playground) =>
-        measure(playground, options),
-      )
-    : { steps: [] };
+  const { runs, shape, only, print, signal } = options;
+  const commit = options.against === undefined ? undefined : await hashOf(options.against, signal);
+  const measureBuild = async (commit: string | undefined): Promise<OwnFigures> => {
+    if (only.every((step) => step === 'patroni')) return { steps: [] };
+    print(`== ${commit === undefined ? 'this checkout' : `commit ${commit}`}`);
+    return withPlayground({ ...choice, installed: { commit, isOnDisk: true } }, (playground) =>
+      measure(playground, options),
+    );
+  };
+  const own = await measureBuild(undefined);
+  const against = commit === undefined ? undefined : { commit, ...(await measureBuild(commit)) };
   const patroni = only.includes('patroni') ? await patroniRejoin(choice, shape, runs) : [];
   for (const line of patroni.flatMap((one) => ["Patroni's rejoin:", ...describeDetails(one)])) print(line);
   const ratios = ratiosOf(own.steps, patroni);
   for (const [name, ratio] of Object.entries(ratios)) print(`${name.replaceAll('_', ' ')}: ${ratio} times`);
-  return { bench: 'size', relations: shape.relations, ...own, patroni, ratios };
+  return { bench: 'size', relations: shape.relations, ...own, against, patroni, ratios };
 }
 
 async function measure(playground: Playground, options: SizeOptions): Promise<OwnFigures> {

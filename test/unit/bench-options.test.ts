@@ -19,6 +19,8 @@ describe('the options of the benchmarks', () => {
     for (const line of [
       'switchover --busy --against x --block 2',
       'loss --flush 5ms --against x',
+      'pooler --against x',
+      'size --only rejoin,patroni --against x',
       'peers --flush 5ms',
       'weather --silence-timeout 5s --patroni-runs 2 --rate 10',
       'switchover --report --delay 2ms',

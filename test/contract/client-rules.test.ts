@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { Socket } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { Client } from 'pg';
@@ -18,6 +17,7 @@ import {
 import { eventually } from '../support/eventually.js';
 import { pgbouncerProgram } from './binaries.js';
 import { giveToServer } from './pgbouncer-server.js';
+import { socketFrom } from './postgres-client.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 import { freePort, serverFolder, ServerProcess } from './server-process.js';
 
@@ -41,11 +41,6 @@ const all: readonly Login[] = roles.flatMap((role) =>
 const adminLogin = { user: 'pgbouncer', password: 'admin', database: 'pgbouncer', timeout: 10_000 };
 
 function clientOf(port: number, { role, database, from, tls }: Login): Client {
-  const stream = (): Socket => {
-    const socket = new Socket();
-    const connect = socket.connect.bind(socket);
-    return Object.assign(socket, { connect: () => connect({ host: '127.0.0.1', port, localAddress: from }) });
-  };
   const ssl = tls && { rejectUnauthorized: false };
   const client = new Client({
     host: '127.0.0.1',
@@ -54,7 +49,7 @@ function clientOf(port: number, { role, database, from, tls }: Login): Client {
     password: 'secret',
     database,
     ssl,
-    stream,
+    stream: () => socketFrom(from),
   });
   return client.on('error', () => undefined);
 }
@@ -269,6 +264,17 @@ client_tls_cert_file = ${path('cert')}\nclient_tls_key_file = ${path('key')}\n`,
       );
       await bouncer.reload(signal);
       assert.deepEqual([await admits(port, ann), await admits(port, { ...ann, from: far })], [true, false]);
+    });
+
+    // This comes last, because it changes where the databases of the other tests lead.
+    it('applies the rules of a database to every name, if the line for all others leads there', async () => {
+      const ini = readFileSync(path('ini'), 'utf8');
+      write('ini', ini.replace(/^\* = .*/m, '$& dbname=shop'));
+      const logins = ['ann', 'bob'].map((role) => ({ ...ann, role, database: 'any' }));
+      await useRules('host shop ann all reject\nhost all all all scram-sha-256');
+      assert.deepEqual(await admitted(port, logins), logins.slice(1));
+      await useRules('host any ann all scram-sha-256\nhost all bob all scram-sha-256');
+      assert.deepEqual(await admitted(port, logins), logins.slice(1));
     });
   });
 }

@@ -1,3 +1,4 @@
+import { Socket } from 'node:net';
 import { Client, type ClientConfig } from 'pg';
 import { eventually } from '../support/eventually.js';
 import type { ServerProcess } from './server-process.js';
@@ -8,6 +9,15 @@ export function clientOf(config: ClientConfig): Client {
   // Some tests stop the server before they close this client. Ignore the resulting connection error.
   client.on('error', () => undefined);
   return client;
+}
+
+/** For the option `stream` of a client that stands for another host. */
+export function socketFrom(localAddress: string): Socket {
+  const socket = new Socket();
+  const connect = socket.connect.bind(socket);
+  return Object.assign(socket, {
+    connect: (port: number, host: string) => connect({ host, port, localAddress }),
+  });
 }
 
 /** Connects the client, runs the statements, and disconnects. @returns the first value of the last result */

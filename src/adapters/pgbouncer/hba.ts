@@ -130,12 +130,13 @@ function hbaLines(rules: readonly SiteRule[], around: HbaSurroundings): readonly
   const { containers = [] } = around;
   const remote = rules.flatMap((rule) => translate(rule, around));
   const ofHost = linesOfHost(rules, around);
-  // A rule for a container's own network comes before the rules for its host.
+  // A rule for a container's own network comes before the rules for its host, but lifts no refusal of the host.
   const ofContainers = remote.flatMap((line) =>
     containers.flatMap((container) => {
       const isEverywhere = EVERYWHERE.some(({ netmask }) => netmask === line.network?.netmask);
       const network = line.network === null || isEverywhere ? undefined : overlapOf(line.network, container);
-      return network === undefined ? [] : [{ ...line, network }];
+      if (network === undefined) return [];
+      return line.method === 'reject' ? [{ ...line, network }] : limitedBy(ofHost, { ...line, network });
     }),
   );
   const local = [null, ...LOOPBACK, ...containers].flatMap((network) =>
@@ -145,6 +146,20 @@ function hbaLines(rules: readonly SiteRule[], around: HbaSurroundings): readonly
 }
 
 type Decision = Pick<HbaLine, 'databases' | 'roles' | 'method'>;
+
+/** Splits a permission into lines that admit only whom the decisions admit too. */
+function limitedBy(decisions: readonly Decision[], line: HbaLine): readonly HbaLine[] {
+  const common = (one: HbaLine['roles'], other: HbaLine['roles']): HbaLine['roles'] =>
+    one === null || other === null ? (one ?? other) : [...new Set(one).intersection(new Set(other))];
+  return decisions.flatMap((decision) => {
+    const [databases, roles] = [
+      common(line.databases, decision.databases),
+      common(line.roles, decision.roles),
+    ];
+    const { method } = decision.method === 'reject' ? decision : line;
+    return databases?.length === 0 || roles?.length === 0 ? [] : [{ ...line, databases, roles, method }];
+  });
+}
 
 /**
  * A local client counts as its host, which PostgreSQL checks itself, but only when PgBouncer opens a connection. So
@@ -161,7 +176,7 @@ function linesOfHost(rules: readonly SiteRule[], { aliases }: HbaSurroundings): 
       (address === null || netmask === null ? undefined : contains({ address, netmask }, caller));
     const isRefusal = rule.method === 'reject';
     if (isMatch === false || (isRefusal && isMatch === undefined)) return [];
-    const names = databases && namesInBouncer(databases, aliases).filter(isWritable);
+    const names = namesInBouncer(databases, aliases, isRefusal)?.filter(isWritable) ?? null;
     const roles = rule.roles.filter(isWritable);
     if (names?.length === 0 || roles.length === 0) return [];
     return [{ databases: names, roles, method: isRefusal ? 'reject' : 'md5' }];
@@ -176,8 +191,8 @@ function linesOfHost(rules: readonly SiteRule[], { aliases }: HbaSurroundings): 
 function translate(rule: SiteRule, { aliases, interfaces }: HbaSurroundings): readonly HbaLine[] {
   const type = TYPES[rule.type ?? ''];
   const method = METHODS[rule.method ?? ''] ?? 'reject';
-  const names = rule.databases && namesInBouncer(rule.databases, aliases);
   const isRefusal = method === 'reject';
+  const names = namesInBouncer(rule.databases, aliases, isRefusal);
   // Where PgBouncer cannot express a rule, a refusal becomes wider, and a permission is left out.
   const isAll = names === null || (isRefusal && !names.every(isWritable));
   const [databases, roles] = [isAll ? null : names.filter(isWritable), rule.roles.filter(isWritable)];
@@ -192,10 +207,16 @@ function format({ type, databases, roles, network, method }: HbaLine): string {
   return [type, listOf(databases), listOf(roles), ...origin, method].join(' ');
 }
 
+/** Null stands for all names. */
 function namesInBouncer(
-  databases: readonly string[],
+  databases: SiteRule['databases'],
   aliases: HbaSurroundings['aliases'],
-): readonly string[] {
+  isRefusal: boolean,
+): readonly string[] | null {
+  if (databases === null) return null;
+  // After `* = … dbname=x`, any name can lead to x, because its own line can be absent, as that of app_ro without standbys.
+  const fallback = aliases.get('*');
+  if (fallback !== undefined && databases.includes(fallback) === isRefusal) return isRefusal ? null : [];
   const others = [...aliases].flatMap(([alias, target]) => (databases.includes(target) ? [alias] : []));
   return [...databases.filter((name) => !aliases.has(name)), ...others];
 }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { admissionBy, type BouncerClient, type SiteRule } from '../../src/adapters/pgbouncer/hba.js';
 import { unknownNames, type ParsedRule } from '../../src/adapters/postgres/settings/check-rules.js';
-import { unservedRules } from '../../src/cli/operations/unserved-rules.js';
+import { refusesMore, unservedRules } from '../../src/cli/operations/unserved-rules.js';
 import { parseAddress } from '../../src/domain/address.js';
 import { md5RolesIn } from '../../src/setup/update/refused-clients.js';
 import { containerNetworksIn } from '../../src/util/net/container-networks.js';
@@ -41,6 +41,18 @@ describe('a container on an application host', () => {
     for (const network of ['172.16.0.0/12', '172.17.0.2/32'])
       assert.equal(admits(['hostssl 10.0.0.0/24 md5', `host ${network} reject`]), false);
     assert.equal(admits(['hostssl 10.0.0.0/24 md5', 'host 172.17.0.3/32 reject']), true);
+  });
+
+  it('gets past no refusal of its host with a permit for its own address', () => {
+    const own = 'host 172.17.0.0/16 md5';
+    for (const network of ['all', '0.0.0.0/0', '10.0.0.4/32']) {
+      assert.equal(admits([`host ${network} reject`, own]), false, network);
+      assert.equal(admits([own, `host ${network} reject`]), false, network);
+    }
+    assert.equal(
+      admits([own, 'hostssl 10.0.0.4/32 md5', 'host 172.16.0.0/12 reject', 'host all reject']),
+      true,
+    );
   });
 
   it('is left to PostgreSQL where only that can tell whether a rule covers the host', () => {
@@ -86,6 +98,25 @@ describe("the networks of a host's containers", () => {
       { address: '10.0.0.0', netmask: '255.255.255.0' },
     ]);
     assert.deepEqual(containerNetworksIn(table, links, ['10.1.0.1', '10.9.0.1']), []);
+  });
+});
+
+describe('a change of the rules needs PgBouncers that check them', () => {
+  const [office, lab] = ['hostssl shop ann 192.0.2.0/24 md5', 'host shop ann 10.1.0.0/16 md5'];
+  const rest = 'host all ann all reject';
+
+  it('if it adds a refusal, or takes a permit from above one', () => {
+    for (const rule of [rest, 'hostssl all ann all ldap', 'hostssl all ann all md5 clientcert=verify-ca'])
+      assert.equal(refusesMore([office], [office, rule]), true, rule);
+    assert.equal(refusesMore([office, lab, rest], [lab, rest]), true);
+    assert.equal(refusesMore([office, rest], [rest, office]), true);
+  });
+
+  it('but not to prepare the clients for pgcm update-setup, or to undo that', () => {
+    assert.equal(refusesMore([office, rest], [lab, office, rest]), false);
+    assert.equal(refusesMore([office, rest, lab], [office, rest]), false);
+    assert.equal(refusesMore([office, rest], []), false);
+    assert.equal(refusesMore([], ['local all ann peer', 'host replication all all reject']), false);
   });
 });
 

@@ -11,6 +11,7 @@ import { allLogins, hostNameOf, isLoginOf } from '../../setup/roles/logins.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
 import { monotonic } from '../../util/time/clock.js';
 import { until } from '../../util/time/until.js';
+import type { Context, Opened } from '../operations/request.js';
 import type { DatabaseRun } from './cluster.js';
 
 /** Which hosts' PgBouncers get a change, and the wait for them. */
@@ -29,13 +30,17 @@ const COPY_LIMIT: Milliseconds = 45_000;
 /** For a proxy that cannot confirm: one round, and the reload of its PgBouncers. */
 const COPY_TIME: Milliseconds = proxyRounds.roles + 1_000;
 
-export const accessOf = ({ etcd, context: { config, log } }: DatabaseRun): EtcdAccess => ({
+interface HostsRun extends Pick<Opened, 'etcd'> {
+  readonly context: Context;
+}
+
+export const accessOf = ({ etcd, context: { config, log } }: HostsRun): EtcdAccess => ({
   etcd,
   log,
   isExternalEtcd: externalEtcdSettings(config) !== undefined,
 });
 
-export async function bouncerHosts(run: DatabaseRun): Promise<readonly BouncerHost[]> {
+export async function bouncerHosts(run: HostsRun): Promise<readonly BouncerHost[]> {
   const { config, log, signal } = run.context;
   const registry = proxyRegistry(run.etcd, config, log);
   const [logins, seen, { proxies }] = await Promise.all([
@@ -71,15 +76,18 @@ const listed = (hosts: readonly Pick<BouncerHost, 'name'>[]): string =>
   hosts.map(({ name }) => name).join(', ');
 
 /**
- * PostgreSQL admits each host's PgBouncers to a limited service. So only they can refuse a client from another network.
+ * PostgreSQL sees only the addresses of the PgBouncers. So only they can refuse one of their clients for its address.
  * @throws PgcmError `refused` if those of a host would not
  */
-export function requireRuleChecks(hosts: readonly Pick<BouncerHost, 'name' | 'ignoresRules'>[]): void {
+export function requireRuleChecks(
+  hosts: readonly Pick<BouncerHost, 'name' | 'ignoresRules'>[],
+  what = '--network',
+): void {
   const open = hosts.filter((one) => one.ignoresRules);
   if (open.length === 0) return;
   throw new PgcmError(
     'refused',
-    `--network would not hold, because the PgBouncers of ${listed(open)} do not check the addresses of their clients. ` +
+    `${what} would not hold, because the PgBouncers of ${listed(open)} do not check the addresses of their clients. ` +
       'First run on the primary, and then there: pgcm update-setup',
   );
 }

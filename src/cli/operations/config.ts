@@ -29,7 +29,8 @@ import { formatDuration } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
 import { sleep } from '../../util/time/deadline.js';
-import { unservedRules } from './unserved-rules.js';
+import { bouncerHosts, requireRuleChecks } from '../database/hosts.js';
+import { refusesMore, unservedRules } from './unserved-rules.js';
 
 /** One round of each proxy, and the reload of its PgBouncers. */
 const COPY_TIME: Milliseconds = proxyRounds.roles + 1_000;
@@ -45,7 +46,7 @@ const actions: Readonly<Record<string, ((given: Given) => Promise<number>) | und
   set,
   unset,
   edit,
-  tune: (given) => unlessRefused(given.context, tune(given)),
+  tune,
   history,
   rollback,
 };
@@ -66,7 +67,7 @@ export const run: Command<'config'> = async (context) => {
   return withCluster(context, 'settings', async (opened) => {
     if (member !== '') requireMembers(opened.known, [member]);
     const spec = openedSpec(opened.known.spec ?? EMPTY_SPEC, await repositoryKeys());
-    return action({ ...opened, context, words, spec });
+    return unlessRefused(context, action({ ...opened, context, words, spec }));
   });
 };
 
@@ -80,6 +81,9 @@ async function store(
 ): Promise<number> {
   const { config, flags: typed, stdout, stderr, signal } = given.context;
   const hasNewRules = !isDeepStrictEqual(spec.hba, given.spec.hba);
+  // A setup by hand has no keys, and its PgBouncers are the administrator's own.
+  if (hasNewRules && refusesMore(given.spec.hba, spec.hba) && (await repositoryKeys()).length > 0)
+    requireRuleChecks(await bouncerHosts(given), 'a rule that refuses clients');
   if (hasNewRules)
     for (const warning of unservedRules(spec.hba, given.known.members))
       stderr.write(`Warning: ${warning}.\n`);
@@ -88,7 +92,7 @@ async function store(
   );
   if (strict) stderr.write('With statement pooling, a client that begins a transaction is disconnected.\n');
   const summary = `config ${what}${config.member === '' ? '' : ` --member ${config.member}`}`;
-  const proposing = propose(given.context, given, {
+  const status = await propose(given.context, given, {
     spec,
     summary,
     asks: asks || (strict && !hasConsent(given.context)),
@@ -103,7 +107,6 @@ async function store(
         )
       : 'none',
   });
-  const status = await (strict ? unlessRefused(given.context, proposing) : proposing);
   if (hasNewRules && status === 0 && !config['dry-run']) {
     // Otherwise a client that the new rules reject could still log in after this command has succeeded.
     (config.json ? stderr : stdout).write(
@@ -122,7 +125,7 @@ function replace(given: Given, { spec, doubt }: WholeSpec, what: string): Promis
   const { context } = given;
   if (doubt === undefined || hasConsent(context)) return store(given, spec, what);
   context.stderr.write(`${doubt}\n`);
-  return unlessRefused(context, store(given, spec, what, [], true));
+  return store(given, spec, what, [], true);
 }
 
 const textOf = ({ spec, known }: Given): string =>

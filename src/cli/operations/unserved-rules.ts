@@ -24,13 +24,29 @@ export function unservedRules(texts: readonly string[], members: readonly Host[]
   });
 }
 
+/** Whether a refusal can catch a client of the endpoints that it did not before: it is new, or a permit no longer precedes it. */
+export function refusesMore(before: readonly string[], after: readonly string[]): boolean {
+  return after.some((text, at) => {
+    const rule = readRule(text);
+    if (admits(rule) || rule.type === 'local' || isForReplication(rule)) return false;
+    if (!before.includes(text)) return true;
+    const lost = new Set(before.slice(0, before.indexOf(text))).difference(new Set(after.slice(0, at)));
+    return lost.values().map(readRule).some(admits);
+  });
+}
+
+const admits = (rule: TypedRule): boolean => acceptsPassword(rule) && !rule.needsCertificate;
+
+const isForReplication = ({ databases }: TypedRule): boolean =>
+  databases.every((name) => name === 'replication');
+
 function whyUnserved(
   rule: TypedRule,
   all: readonly TypedRule[],
   members: readonly Host[],
 ): string | undefined {
-  const { type, databases, address, method } = rule;
-  if (databases.every((name) => name === 'replication')) return undefined;
+  const { type, address, method } = rule;
+  if (isForReplication(rule)) return undefined;
   if (type === 'local' || /^(127\.|::1$)/.test(address))
     return "their local clients count as the address of their host. The rule applies only on PostgreSQL's own port";
   if (isIP(address) === 0 && !['all', 'samehost', 'samenet'].includes(address)) {
@@ -49,7 +65,6 @@ function whyUnserved(
 
 /** Whether the rules certainly refuse the PgBouncer of this member for a login that `rule` admits. */
 function isClosedTo({ address }: Host, rule: TypedRule, all: readonly TypedRule[]): boolean {
-  const admits = (one: TypedRule): boolean => acceptsPassword(one) && !one.needsCertificate;
   return rule.users.some((user) =>
     rule.databases.some((database) => {
       const first = all.find((one) => matches(one, { user, database, address }, true) ?? admits(one));

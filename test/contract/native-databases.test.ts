@@ -2,6 +2,8 @@ import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import type { Client } from 'pg';
+import { EtcdLoginStore } from '../../src/adapters/etcd/stores/hosts/login-store.js';
 import { CREATE_CLIENTS_FUNCTION } from '../../src/adapters/postgres/client/clients.js';
 import { withConnection } from '../../src/adapters/postgres/client/connection.js';
 import { databaseChange, databaseList } from '../../src/cli/database/results.js';
@@ -9,13 +11,14 @@ import { loadFile } from '../../src/config/load.js';
 import { serviceHostKeeper } from '../../src/daemons/supervise/service-hosts.js';
 import { serverOptions } from '../../src/daemons/supervise/this-member.js';
 import { DATABASE_HOST } from '../../src/setup/certificates/certificates.js';
+import { hashOfPassword } from '../../src/setup/roles/own-role.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import { makeCertificates, type Certificates } from './certificates.js';
 import { connect, forever } from './etcd-support.js';
 import type { NativeMember } from './native-member.js';
 import { operatedCluster, type OperatedCluster } from './native-operated.js';
-import { askOnce, clientOf } from './postgres-client.js';
+import { askOnce, clientOf, socketFrom } from './postgres-client.js';
 import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
@@ -106,28 +109,42 @@ describe('pgcm database on a standby', () => {
     ]);
   });
 
-  it("extends a network's rules to a host that connects later, on every member", async () => {
+  it("keeps a network's rules in step with the hosts on every member, also while a host is down", async () => {
     await change('add', 'late', '--network', '192.0.2.0/24');
-    const role = 'pgcm_host_new_0123456789abcdef';
-    await pg01.ask(`CREATE ROLE ${role} LOGIN PASSWORD 'pw'`);
-    const proxy = clientAs(role, 'pw', 'postgres');
-    await proxy.connect();
-    try {
-      const { config } = await loadFile(pg01.configFile, 'supervise', forever);
-      const options = serverOptions(config);
-      const keep = serviceHostKeeper({
-        etcd: connect(operated.cluster.etcd),
-        config,
-        options,
-        log: new FakeLog(),
-      });
-      await withConnection(options.local, 30_000, forever, (session) =>
-        keep(session, { hosts: [], isSharedClosed: false }, forever),
+    const { config } = await loadFile(pg01.configFile, 'supervise', forever);
+    const [options, etcd] = [serverOptions(config), connect(operated.cluster.etcd)];
+    const store = new EtcdLoginStore(etcd);
+    const untilAdmitted = (addresses: readonly string[]): Promise<void> =>
+      eventually(
+        async () => {
+          // A new keeper, as after a failover, remembers nothing.
+          const keep = serviceHostKeeper({ etcd, config, options, log: new FakeLog() });
+          const logins = await store.read(forever);
+          await withConnection(options.local, 30_000, forever, (session) => keep(session, logins, forever));
+          const rule = /(?<=^hostssl late \S+ )\S+(?= 255\.255\.255\.255 )/gm;
+          return [pg01, pg02].every((one) => rulesOf(one).match(rule)?.join() === addresses.join());
+        },
+        { limit: 60_000, every: 500 },
       );
-      const rule = /^hostssl late \S+ 127\S+ 255\.255\.255\.255 scram-sha-256\nhost all late_owner/m;
-      await eventually(() => [pg01, pg02].every((one) => rule.test(rulesOf(one))), { limit: 60_000 });
+    const addresses = ['127.0.2.2', '127.0.3.3'];
+    const clients: Client[] = [];
+    await store.closeShared(forever);
+    try {
+      for (const [at, address] of addresses.entries()) {
+        const host = { kind: 'app', identity: `app${at}` } as const;
+        const [role, hash] = [`pgcm_host_app${at}_0123456789abcdef`, hashOfPassword('pw')];
+        await store.change(host, () => ({ ...host, role, hash, serves: [], state: 'own' }), forever);
+        await pg01.ask(`CREATE ROLE ${role} LOGIN PASSWORD 'pw'`);
+        const stream = () => socketFrom(address);
+        const proxy = clientOf({ host: pg01.address, port: 5432, user: role, password: 'pw', stream });
+        clients.push(proxy);
+        await proxy.connect();
+      }
+      await untilAdmitted(addresses);
     } finally {
-      await proxy.end();
+      await Promise.all(clients.map((client) => client.end()));
     }
+    await store.remove({ kind: 'app', identity: 'app0' }, forever);
+    await untilAdmitted(addresses.slice(1));
   });
 });

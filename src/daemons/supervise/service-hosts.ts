@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { EtcdLoginStore } from '../../adapters/etcd/stores/hosts/login-store.js';
 import { EtcdOperationStore } from '../../adapters/etcd/stores/operations/operation-store.js';
 import type { Session } from '../../adapters/postgres/client/connection.js';
 import { limitedServices, withClusterHosts } from '../../adapters/postgres/databases/rules.js';
@@ -40,11 +41,17 @@ export function serviceHostKeeper({
     const present = rulesIn((await rulesFileOf(session)).text);
     if (limitedServices(present).length === 0) return;
     const sessions = await hostSessions(session);
-    const connected = new Set(sessions.map(({ role }) => role));
-    const areAll =
-      logins.isSharedClosed &&
-      logins.hosts.every(({ hash, role }) => hash === undefined || connected.has(role));
     const addresses = sessions.map(({ address }) => address);
+    // A rule does not name its host. So the host's record tells the address of one that is down from that of a removed one.
+    for (const host of logins.hosts.filter(({ hash }) => hash !== undefined)) {
+      const seen = sessions.flatMap(({ role, address }) => (role === host.role ? address : []));
+      const [address] = seen;
+      if (address === undefined) addresses.push(...(host.address === undefined ? [] : [host.address]));
+      else if (!seen.includes(host.address ?? ''))
+        await new EtcdLoginStore(etcd).change(host, (known) => known && { ...known, address }, signal);
+    }
+    // A session of the shared login does not tell whose it is.
+    const areAll = logins.isSharedClosed;
     if (isDeepStrictEqual(withClusterHosts(present, addresses, areAll), present)) return;
 
     const { spec, operations = [], maintenance } = await coordinationStore(etcd, config, log).read(signal);

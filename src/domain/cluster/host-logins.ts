@@ -26,6 +26,8 @@ export interface HostLogin {
   readonly hash?: string | undefined;
   /** `shared` until the host has confirmed that it no longer needs the shared login. */
   readonly state: 'shared' | 'own' | 'left';
+  /** Where the primary has last seen the host's proxy. Kept only while a service is limited to networks. */
+  readonly address?: string | undefined;
 }
 
 export interface HostLogins {

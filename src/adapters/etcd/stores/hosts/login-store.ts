@@ -11,7 +11,7 @@ import type { Etcd } from '../../client/client.js';
 import type { KeyValue } from '../../client/kv.js';
 import { follow, type ReadOptions } from '../../client/watch.js';
 import { announceAccessChange } from '../cluster/recovery-records.js';
-import { choice, id, object, RecordReader } from '../json-record.js';
+import { choice, id, object, RecordReader, text } from '../json-record.js';
 import { loginKeys } from '../keys.js';
 import { changeRecord, readRecord } from '../put-record.js';
 import { StoredRecord } from '../stored-record.js';
@@ -33,6 +33,10 @@ export const hostLogin = new StoredRecord<HostLogin>(
       .meta({ description: "The hash of the role's password. Without it, the role does not exist." })
       .optional(),
     state: choice(['shared', 'own', 'left'], '`shared` while the host may still log in as `pgcm_proxy`.'),
+    address: text(
+      64,
+      'Where the primary has last seen its proxy, if a database is limited to networks.',
+    ).optional(),
   }),
 );
 
@@ -68,9 +72,10 @@ export class EtcdLoginStore {
     return readRecord(this.#etcd, loginKeys.hosts + idOf(host), hostLogin, signal);
   }
 
+  /** Stores nothing if `change` returns undefined. */
   async change(
     host: Owner,
-    change: (known: HostLogin | undefined) => HostLogin,
+    change: (known: HostLogin | undefined) => HostLogin | undefined,
     signal: AbortSignal,
   ): Promise<void> {
     await changeRecord(this.#etcd, loginKeys.hosts + idOf(host), hostLogin, (read) => change(read()), signal);

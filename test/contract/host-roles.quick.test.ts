@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import type { Client } from 'pg';
@@ -267,6 +267,23 @@ describe("the hosts' own roles in PostgreSQL", () => {
     await createRoles(system, secrets);
     await assert.rejects(logIn(shared), { code: /^28/ });
     await assert.rejects((await logIn(one)).query('SELECT pgcm.clients()'), { code: '42501' });
+  });
+
+  it('are not created while a refusal of the group in another file would miss them', async (t) => {
+    const [file, names] = [join(server.data, 'pg_hba.conf'), join(server.data, 'proxies')];
+    const rules = readFileSync(file, 'utf8');
+    t.after(() => writeFileSync(file, rules));
+    writeFileSync(names, 'pgcm_proxy');
+    writeFileSync(file, `host all @proxies 192.0.2.0/24 reject\n${rules}`);
+    const joining = { ...hostOf('joining'), state: 'shared' } as const;
+    const { problems } = await round([one, joining]);
+    await assert.rejects(logIn(joining), { code: /^28/ });
+    assert.match(problems.join(), /line 1 of .*pg_hba\.conf/);
+    await assert.rejects(logIn(two), { code: /^28/ });
+    await logIn(one);
+    writeFileSync(names, '+pgcm_proxy');
+    await keep([one, joining]);
+    await logIn(joining);
   });
 
   it('pgcm explains exactly the roles that a host leaves out, with the cure', async () => {

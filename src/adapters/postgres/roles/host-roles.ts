@@ -50,6 +50,13 @@ const ROLES = `
       SELECT FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass AND refobjid = pg_authid.oid) END AS has_objects
   FROM pg_authid WHERE ${IS_HOST_ROLE}`;
 
+/** Rules that restrict the group itself but not its members. They come from files that pgcm does not edit. */
+const MISSED_REFUSALS = `
+  SELECT format('line %s of %s', line_number, coalesce(to_jsonb(r) ->> 'file_name', current_setting('hba_file'))) AS place
+  FROM pg_hba_file_rules r
+  WHERE type <> 'local' AND '${PROXY_ROLE}' = ANY (user_name) AND NOT user_name && '{all,+${PROXY_ROLE}}'
+    AND (auth_method NOT IN ('scram-sha-256', 'md5', 'password', 'trust') OR options IS NOT NULL)`;
+
 const CREATE_FILTER = `
   CREATE OR REPLACE FUNCTION pgcm.served_clients(OUT name text, OUT secret text) RETURNS SETOF record
     LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS ${quoteText(SERVED_CLIENTS)};
@@ -107,10 +114,18 @@ export async function keepHostRoles(
   if (!mayWrite || server['is_standby'] === true) return { done, problems };
   const found = new Map((await session.query(ROLES)).map((row) => [textOf(row['name']), row]));
   const names = new Set(wanted.map(({ role }) => role));
+  const isNew = ({ role, state }: HostLogin): boolean => state === 'shared' && !found.has(role);
+  const missed = wanted.some(isNew) ? await session.query(MISSED_REFUSALS) : [];
+  for (const { place } of missed)
+    problems.push(
+      `create the role of a host: the rule in ${textOf(place)} would not restrict it. Write +${PROXY_ROLE} for ${PROXY_ROLE} there, and run: pgcm reload`,
+    );
   const changes = [
     ...[...found].flatMap(([role, row]) => (names.has(role) ? [] : revoking(role, row))),
     ...ofGroup(server, logins),
-    ...wanted.flatMap((login) => admitting(login, found.get(login.role))),
+    ...wanted.flatMap((login) =>
+      missed.length > 0 && isNew(login) ? [] : admitting(login, found.get(login.role)),
+    ),
   ];
   if (changes.length === 0) return { done, problems };
   await session.query(WRITING.join(''));

@@ -38,6 +38,7 @@ async function judge(lines: readonly string[], member = 'pg02') {
   ].map((all) => all.find(({ kind }) => kind.startsWith('hba-')));
   return {
     weights: [status?.weight, switchover?.weight],
+    difference: [status?.values['own'], status?.values['wanted']],
     refused: (status?.values['logins'] as RemoteLogin[] | undefined)?.map((one) =>
       Object.values(one).join(':'),
     ),
@@ -79,6 +80,12 @@ describe('pg_hba.conf of a standby', () => {
     it(`is a notice if it only differs: ${what}`, async () =>
       assert.deepEqual((await judge(lines)).weights, ['notice', 'notice']));
   }
+
+  it('is shown by the first rule that differs', async () => {
+    const more = 'host shop ann all';
+    assert.deepEqual((await judge([clients, more, replication])).difference, [more, replication].map(rule));
+    assert.deepEqual((await judge([clients, replication, more])).difference, [rule(more), undefined]);
+  });
 
   it('is a notice on a standby that would not take over, and no finding if it is the same', async () => {
     assert.deepEqual((await judge([clients], 'pg03')).weights, ['notice', 'notice']);

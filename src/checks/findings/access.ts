@@ -19,9 +19,24 @@ export function accessFindings(facts: Facts): readonly Finding[] {
       (login) => refuses(rules, login) && (login.database === '' || !refuses(wanted, login)),
     );
     return refused.length === 0
-      ? [configuration('hba-file-differs', node.name, { primary: primary.name })]
+      ? [
+          configuration('hba-file-differs', node.name, {
+            primary: primary.name,
+            ...firstDifference(rules, wanted),
+          }),
+        ]
       : [configuration('hba-would-refuse', node.name, { primary: primary.name, logins: refused })];
   });
+}
+
+/** The first rule in which two lists differ. A list that has ended has none. */
+function firstDifference(
+  rules: readonly AccessRule[],
+  wanted: readonly AccessRule[],
+): Readonly<Record<'own' | 'wanted', AccessRule | undefined>> {
+  const found = rules.findIndex((rule, at) => !isDeepStrictEqual(rule, wanted[at]));
+  const at = found < 0 ? rules.length : found;
+  return { own: rules[at], wanted: wanted[at] };
 }
 
 /** The logins that the member at `next` would get if it replaced the primary at `old`. */

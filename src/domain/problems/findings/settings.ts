@@ -1,4 +1,5 @@
-import type { ConfigError, RemoteLogin } from '../../checks/checkup.js';
+import { quote } from '../../address.js';
+import type { AccessRule, ConfigError, RemoteLogin } from '../../checks/checkup.js';
 import { findings } from '../catalogue.js';
 import { adviceForReadOnly } from '../members/findings.js';
 import type { ForeignText } from '../problem.js';
@@ -20,6 +21,16 @@ const consequences = {
 
 const describeLogin = ({ user, database, address }: RemoteLogin): string =>
   `${user} from ${address} ${database === '' ? 'for replication' : `to the database ${database}`}`;
+
+/** A checkup has no options of rules, so this shows no password. */
+function describeRule(rule: AccessRule | undefined): string {
+  if (rule === undefined) return 'no further rule';
+  const { type, databases, users, address, netmask, method } = rule;
+  return quote(
+    [type, databases.join(), users.join(), address, netmask, method].filter(Boolean).join(' '),
+    200,
+  );
+}
 
 const SET_ONE_VALUE = `unless this is intended, set one value on all members, and run there: ${RELOAD}`;
 
@@ -83,7 +94,7 @@ export const configuration = findings({
   },
   'weak-commit': { 'synchronous-commit-weak': ({ places }: { places: Names }) => [`synchronous_commit is ${some(places, MOST_PLACES, ', and in')}${places.length > MOST_PLACES ? ' places' : ''}: a failover can lose such commits`,
     'unless this is intended, set it to on with ALTER SYSTEM, ALTER ROLE or ALTER DATABASE'] },
-  'hba-differs': { 'hba-file-differs': (v: { primary: string }) => [`pg_hba.conf differs from that of the primary ${v.primary}`,
+  'hba-differs': { 'hba-file-differs': (v: { primary: string; own: AccessRule | undefined; wanted: AccessRule | undefined }) => [`pg_hba.conf differs from that of the primary ${v.primary}: it has ${describeRule(v.own)} where that has ${describeRule(v.wanted)}`,
     `unless this is intended, compare the file with that of ${v.primary}, then run there: ${RELOAD}`] },
   'hba-refuses': { 'hba-would-refuse': (v: { primary: string; logins: readonly RemoteLogin[] }) => [`as the primary, this member would refuse these logins because of its pg_hba.conf: ${some(v.logins.map(describeLogin), 3, ', and')}`,
     `compare the file with that of ${v.primary}, then run there: ${RELOAD}`] },

@@ -43,6 +43,15 @@ journey.step(
 journey.step('advice for a template without a certificate', cures('pools-hindered', faults.templateLacksTls));
 journey.step('advice for a PgBouncer that was updated', cures('old-services', faults.bouncerUpdated));
 journey.step('advice for a PostgreSQL that was updated', cures('old-postgres-runs', faults.postgresUpdated));
+journey.step(
+  'advice for a PostgreSQL that was started by hand',
+  cures('program-exposed', faults.startedByHand),
+);
+journey.step(
+  'advice for an update under such a PostgreSQL',
+  cures('program-replaced', faults.updatedUnderServer),
+);
+journey.step('advice for a certificate that ends soon', cures('certificate-expires', certificates.endsSoon));
 journey.step('advice for a certificate that has ended', cures('certificate-expired', certificates.hasEnded));
 journey.step(
   'advice for a host without the site certificate',
@@ -51,4 +60,26 @@ journey.step(
 journey.step(
   'advice for a site certificate without its key',
   cures('site-certificate-unusable', certificates.siteKeyBroken),
+);
+journey.step(
+  'advice for a replacement of the CA',
+  cures('ca-being-replaced', certificates.replacementUnwatched),
+);
+journey.step('advice for etcd without a majority', cures('etcd-majority-lost', faults.etcdStopped));
+journey.step('advice for a member of etcd without its data', cures('voter-silent', faults.etcdDataLost));
+journey.step('advice for etcd that is out of space', cures('etcd-alarm-raised', faults.etcdFull));
+journey.step(
+  'advice for a primary whose supervise is stopped',
+  cures('manager-sees-no-primary', faults.primaryUnseen),
+);
+journey.step(
+  'advice for hosts that return after a recovery',
+  cures('lost-host-returned', faults.lostHostsReturn),
+);
+
+journey.closingStep('advice for a database host that is lost', cures('spare-host-down', faults.hostLost));
+journey.closingStep('advice for etcd with two members', cures('too-few-voters', faults.twoVoters));
+journey.closingStep(
+  'advice for an application host that is gone',
+  cures('app-host-shut-down', faults.appHostGone),
 );

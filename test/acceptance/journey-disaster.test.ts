@@ -1,4 +1,5 @@
 // Hosts of the README lose data, or get data that the cluster lacks.
+import { cures } from '../support/advice.js';
 import { Journey } from './journey.js';
 import * as lostMember from './steps/lost-member.js';
 import * as revertedDisks from './steps/reverted-disks.js';
@@ -17,7 +18,7 @@ journey.step(
 );
 journey.step(
   'pgcm recover forces a promotion, and the old primary keeps its commits',
-  lostMember.forcePromotion,
+  cures('member-keeps-commits', lostMember.forcePromotion),
 );
 // This turns backups on. In the steps above, no archive may have the lost WAL.
 journey.step(

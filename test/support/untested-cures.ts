@@ -69,8 +69,4 @@ export const untestedCures: Readonly<Record<string, readonly string[]>> = {
     failover-lock-held leftover-move`),
   'it appears only after ten minutes, and its command is that of operation-lacks-member': codes(`
     operation-without-progress`),
-  'it needs systemd or root on installed hosts, and no step has passed there yet': codes(`
-    app-host-shut-down ca-being-replaced certificate-expires etcd-alarm-raised etcd-majority-lost
-    lost-host-returned manager-sees-no-primary member-keeps-commits program-exposed program-replaced
-    spare-host-down too-few-voters voter-silent`),
 };

@@ -1,5 +1,7 @@
 /** Faults of certificates. The commands that cure them come from the findings. */
+import assert from 'node:assert/strict';
 import type { Hosts } from '../../../playground/hosts/hosts.js';
+import { readmeHosts } from '../../../playground/hosts/installed.js';
 import { places } from '../../../src/setup/places.js';
 import type { Fault } from '../../support/advice.js';
 import { asRoot } from '../advice-site.js';
@@ -41,6 +43,7 @@ const neglected =
     return { site: asRoot(hosts, primary), check };
   };
 
+export const endsSoon = neglected('5 days');
 export const hasEnded = neglected('12 seconds');
 
 const FILES = { CERT_FILE: '/mnt/shared/site.crt', KEY_FILE: '/mnt/shared/site.key' };
@@ -69,4 +72,17 @@ export async function siteKeyBroken(hosts: Hosts): Promise<Fault> {
     byHand: () => hosts.check('pg03', copy),
     check: () => onAll('pgcm certificates clients --remove'),
   };
+}
+
+export async function replacementUnwatched(hosts: Hosts): Promise<Fault> {
+  const authority = (): Promise<string> => hosts.check('app1', `cat ${places.ca}`);
+  const [former, site] = [await authority(), asRoot(hosts, 'pg01')];
+  const abandon = `pgcm certificates replace-ca >said & until grep -q 'waiting for' said; do sleep 0.1; done`;
+  await hosts.check('pg01', abandon);
+  // This stands for the timers.
+  const byHand = (): Promise<unknown> =>
+    Promise.all(
+      Object.keys(readmeHosts).map((host) => hosts.check(host, 'systemctl start --no-block pgcm-upkeep')),
+    );
+  return { site, take: [0], byHand, check: async () => assert.notEqual(await authority(), former) };
 }

@@ -4,11 +4,13 @@ import type { Hosts } from '../../../playground/hosts/hosts.js';
 import { readmeHosts } from '../../../playground/hosts/installed.js';
 import { places } from '../../../src/setup/places.js';
 import type { AdviceSite, Fault } from '../../support/advice.js';
+import { eventually } from '../../support/eventually.js';
 import { paging, placesIn } from '../../support/explained.js';
 import { headingsIn } from '../../support/manual.js';
 import { asRoot, type AdviceReader } from '../advice-site.js';
-import { databaseHosts, logsIn, primaryOf } from '../installed-cluster.js';
-import { patient, roles } from '../recovery.js';
+import { databaseHosts, logsIn, primaryOf, untilWell } from '../installed-cluster.js';
+import { addInstalledHost } from '../readme-disks.js';
+import { patient, roles, untilWritten } from '../recovery.js';
 
 const DRY_RUN = { looking: 'pgcm failover --dry-run' };
 
@@ -24,6 +26,12 @@ const onStandby =
 export const superviseStopped = onStandby('systemctl stop pgcm-supervise');
 export const superviseStoppedBeforeMove = onStandby('systemctl stop pgcm-supervise', DRY_RUN);
 export const daemonsStoppedBeforeMove = onStandby('systemctl stop pgcm-supervise pgcm-proxy', DRY_RUN);
+
+export async function primaryUnseen(hosts: Hosts): Promise<Fault> {
+  const { primary, survivor } = await roles(hosts);
+  await hosts.check(primary, 'systemctl stop pgcm-supervise');
+  return { site: asRoot(hosts, survivor, { ...DRY_RUN, on: [primary] }) };
+}
 
 export async function proxyStopped(hosts: Hosts): Promise<Fault> {
   const { primary, survivor } = await roles(hosts);
@@ -114,13 +122,91 @@ export async function templateLacksTls(hosts: Hosts): Promise<Fault> {
   return { site: asRoot(hosts, 'pg01'), byHand, check };
 }
 
+const DATA = '/var/lib/postgresql/*/pgcm';
 const PROGRAMS = '/usr/lib/postgresql/*/bin';
 
 /** What an update of a package does to each of its files. */
 const replace = (file: string): string => `file=$(echo ${file}) && cp $file $file.new && mv $file.new $file`;
 
+/** A unit of its own keeps the server running when the command ends. */
+const START_BY_HAND = `systemctl stop pgcm-supervise && cd / &&
+  runuser -u postgres -- ${PROGRAMS}/pg_ctl stop -D ${DATA} &&
+  systemd-run --uid=postgres --property=Type=forking ${PROGRAMS}/pg_ctl start -D ${DATA} -l /dev/null &&
+  systemctl start pgcm-supervise`;
+
 export const bouncerUpdated = onStandby(`${replace('/usr/sbin/pgbouncer')} && systemctl start pgcm-upkeep`);
 export const postgresUpdated = onStandby(replace(`${PROGRAMS}/postgres`));
+export const startedByHand = onStandby(START_BY_HAND);
+export const updatedUnderServer = onStandby(`${START_BY_HAND} && ${replace(`${PROGRAMS}/postgres`)}`);
+
+export async function etcdStopped(hosts: Hosts): Promise<Fault> {
+  const { primary, sync, survivor } = await roles(hosts);
+  for (const host of [sync, survivor]) await hosts.check(host, 'systemctl stop pgcm-etcd');
+  return { site: asRoot(hosts, primary, { on: [sync, survivor] }), take: [0] };
+}
+
+export async function etcdDataLost(hosts: Hosts): Promise<Fault> {
+  const fault = await onStandby(`systemctl stop pgcm-etcd && rm -r ${places.etcdData}/member`)(hosts);
+  return { ...fault, take: [-1] };
+}
+
+/** One member has a tiny quota for a moment. The alarm that it raises stays. */
+export async function etcdFull(hosts: Hosts): Promise<Fault> {
+  const { primary, survivor } = await roles(hosts);
+  const edit = (script: string): Promise<string> =>
+    hosts.check(survivor, `sed -i '${script}' ${places.etcdSettings} && systemctl restart pgcm-etcd`);
+  const site = asRoot(hosts, primary);
+  await edit('$a ETCD_QUOTA_BACKEND_BYTES=1');
+  const isRaised = async (): Promise<boolean> => {
+    // Any write raises it, such as this entry in the history.
+    await hosts.run(primary, 'pgcm maintenance off');
+    return (await site.look()).some(({ text }) => text.includes('NOSPACE'));
+  };
+  await eventually(isRaised, { limit: 30_000, every: 200 });
+  await edit('/^ETCD_QUOTA_BACKEND_BYTES=1$/d');
+  return { site };
+}
+
+export async function lostHostsReturn(hosts: Hosts): Promise<Fault> {
+  const { primary, sync, survivor } = await roles(hosts);
+  const lost = [primary, sync];
+  await Promise.all(lost.map((name) => hosts.kill(name)));
+  await hosts.check(survivor, `pgcm recover --lost ${lost.join()}`, patient);
+  await untilWritten(hosts);
+  await Promise.all(lost.map((name) => hosts.start(name)));
+  const site = asRoot(hosts, survivor, { on: lost });
+  const haveReturned = async (): Promise<boolean> =>
+    (await site.look()).filter(({ code }) => code === 'lost-host-returned').length === lost.length;
+  await eventually(haveReturned, { limit: 90_000, every: 500 });
+  return { site, take: [-1] };
+}
+
+export async function hostLost(hosts: Hosts): Promise<Fault> {
+  const { primary, survivor } = await roles(hosts);
+  await hosts.kill(survivor);
+  return { site: asRoot(hosts, primary, DRY_RUN) };
+}
+
+/** The advice gives the command that prints the join command. The reader runs that one on a new host. */
+export async function twoVoters(hosts: Hosts): Promise<Fault> {
+  const primary = await primaryOf(hosts);
+  if ((await hosts.run(primary, 'pgcm status')).status === 0) {
+    const { survivor } = await roles(hosts);
+    await hosts.kill(survivor);
+    await hosts.check(primary, `until pgcm remove ${survivor}; do sleep 1; done`, patient);
+  }
+  await addInstalledHost(hosts, 'pg04', '10.0.0.5');
+  const run: AdviceSite['run'] = async ({ command }) => {
+    await hosts.check('pg04', await hosts.check(primary, command), patient);
+  };
+  return { site: { ...asRoot(hosts, primary), run }, take: [0], check: () => untilWell(hosts, 'app1') };
+}
+
+export async function appHostGone(hosts: Hosts): Promise<Fault> {
+  const primary = await primaryOf(hosts);
+  await hosts.off('app1');
+  return { site: asRoot(hosts, primary) };
+}
 
 export async function explainedPages(hosts: Hosts): Promise<void> {
   const named = placesIn(await hosts.check('app1', `pgcm explain ${paging.join(' ')}`));

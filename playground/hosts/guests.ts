@@ -1,6 +1,9 @@
 // The kinds of virtual machines: their files, and their emulated hardware.
+import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
+import { PlaygroundError } from '../errors.js';
+import { repository } from '../paths.js';
 import { chooseRelease } from '../release.js';
 import { cachedBuild, ensureBuild, type BuildContext } from './build.js';
 
@@ -69,4 +72,34 @@ export const arm64Guest: GuestKind = async (context) => {
   });
   const boot = ['-smp', processors, '-m', '1536', '-append', 'root=/dev/nvme0n1 rw net.ifnames=0'];
   return { root: join(build, 'root'), tools, qemu: [...qemu, ...boot] };
+};
+
+/**
+ * Tells the kernel that the processor's counter runs at 25 GHz. It really runs at this machine's rate, so the guest's
+ * clock is about ten times too slow. That raises every timeout in the guest, and changes no configuration file.
+ */
+const slowClock = 'tsc_early_khz=25000000 tsc=reliable clocksource=tsc';
+
+/**
+ * A host with Debian 13, Docker, psql and Node.js, and a slow clock. /srv/base.tar is the base of pgcm's image.
+ * Debian 12's Compose is too old.
+ */
+export const dockerGuest: GuestKind = async (context) => {
+  const root = await rootWith(context, 'trixie', 'docker', [
+    ...[...ofAmd64, 'debootstrap', 'libatomic1', 'postgresql-client'],
+    ...['docker.io', 'docker-cli', 'docker-buildx', 'docker-compose', 'apparmor'],
+  ]);
+  const sources = join(repository, 'docker');
+  const read = (name: string): string => readFileSync(join(sources, name), 'utf8');
+  const instruction = /^RUN (.*)/m.exec(read('Dockerfile').replaceAll('\\\n', ''))?.[1];
+  if (instruction === undefined) throw new PlaygroundError('docker/Dockerfile has no RUN instruction');
+  const build = await cachedBuild(context, {
+    release: 'bookworm',
+    name: 'docker-base',
+    script: 'docker-base-build.sh',
+    args: [root, process.execPath, sources, instruction],
+    key: [process.version, instruction, read('packages.txt')],
+  });
+  const files = { 'srv/base.tar': join(build, 'base.tar'), 'usr/local/bin/node': process.execPath };
+  return { root, tools: root, qemu: amd64Hardware(4096, slowClock), files };
 };

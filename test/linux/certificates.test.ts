@@ -169,6 +169,17 @@ describe('a new certificate', () => {
     assert.ok(cert.checkHost('pg01.example.com') && cert.checkIP('10.0.0.1'));
   });
 
+  it("is replaced if only the daemons' file is from an earlier time", async () => {
+    const disk = new Disk();
+    await disk.renew(await newAuthority(never));
+    const earlier = disk.files.get(places.cert);
+    disk.files.set(places.names, 'db.example.com\n');
+    await disk.renew();
+    disk.files.set(places.cert, earlier ?? assert.fail());
+    assert.deepEqual([await disk.renew(), await disk.renew()], [true, false]);
+    assert.equal(disk.files.get(places.cert), disk.shown);
+  });
+
   it('gets the further names, once', async () => {
     const disk = new Disk();
     await disk.renew(await newAuthority(never));

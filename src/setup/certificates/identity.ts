@@ -80,15 +80,16 @@ export async function signOwnCertificate(
   ];
   const bridge = (await system.read(places.bridge)) ?? '';
   const chain = bridge !== '' && isValid(bridge, Date.now()) ? bridge : '';
+  const ofDaemons = (await system.read(places.cert)) ?? '';
   const isCurrent = (text: string): boolean => {
-    const [own, ...sent] = certificatesOfPem(text);
+    const [own] = certificatesOfPem(text);
     const names = namesIn(text);
     return (
       own !== undefined &&
       !isRenewalDue(text, Date.now()) &&
       [...further, localVip()].every((name) => name === undefined || names.includes(name)) &&
       hasIssued(new X509Certificate(signerIn(authority)), own) &&
-      sent.join('') === chain
+      text === ofDaemons + chain
     );
   };
   const isNewName = dnsName !== storedName;

@@ -2,17 +2,21 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { createCluster, readmeHosts, tokensIn, type ReadmeHost } from '../../playground/hosts/installed.js';
+import { unpackPostgresql } from '../../playground/hosts/postgresql.js';
 import {
   bootRhelHosts,
   installCommand,
   RHEL_POSTGRES as VERSION,
   RPMS,
+  SCRIPTS,
 } from '../../playground/hosts/rhel.js';
 import { eventually } from '../support/eventually.js';
 import { commandsOf } from '../support/manual.js';
-import { primaryOf, sql, switchOver, untilWell } from './installed-cluster.js';
+import { databaseHosts, primaryOf, sql, switchOver, untilWell } from './installed-cluster.js';
 import { whileWriting } from './journey.js';
 
+/** conda-forge's build. Its newer versions lag behind Debian's minor releases, and reject what those write. */
+const OLDER = '16';
 const DATA = `/var/lib/pgsql/${VERSION}/pgcm`;
 const STOCK_DATA = `/var/lib/pgsql/${VERSION}/data`;
 const everyHost = Object.keys(readmeHosts) as readonly ReadmeHost[];
@@ -59,19 +63,35 @@ describe("hosts with the layout of the PostgreSQL project's RPMs, and none of De
   });
 
   it('pgcm init and pgcm join make a cluster', async () => {
-    await createCluster(hosts, () => undefined);
     // The application host has no package of PostgreSQL, and so has got its user from pgcm's.
     await run('pg01', 'cp /usr/bin/psql /mnt/shared');
     await run('app1', 'cp /mnt/shared/psql /usr/bin');
+    const request = { environment: process.env, log: () => undefined, signal: new AbortController().signal };
+    await unpackPostgresql(hosts, ['pg01'], `bash ${SCRIPTS}/packages.sh ${OLDER} files.tar`, OLDER, request);
+    await Promise.all(
+      databaseHosts.map((host) => rpm(host, `rpm --install ${RPMS}/postgresql${OLDER}-server.rpm`)),
+    );
+    await createCluster(hosts, () => undefined, `pgcm init --postgres-version ${OLDER}`);
+    await untilWell(hosts, 'app1');
+    assert.equal(await psql('pg01', 'show data_directory'), `/var/lib/pgsql/${OLDER}/pgcm`);
+    assert.equal(await psql('pg01', 'show logging_collector'), 'off');
+  });
+
+  it('a major upgrade fails no statement', async () => {
+    await whileWriting(hosts, async () => {
+      await run('pg01', `pgcm upgrade --to ${VERSION} --max-pause 2m`, 'pgcm upgrade --finish');
+    });
     await untilWell(hosts, 'app1');
     assert.equal(await psql('pg01', 'show data_directory'), DATA);
     assert.equal(await psql('pg01', 'show logging_collector'), 'off');
-    // It runs from a copy, and still finds its extensions.
+  });
+
+  it("PostgreSQL runs from a copy and finds its extensions, and the package's unit cannot start", async () => {
     assert.match(
       await run('pg01', `readlink /proc/${await postmaster('pg01')}/exe`),
       /^\/var\/lib\/pgcm\/programs\//,
     );
-    await psql('pg01', 'create extension hstore');
+    await psql(await primaryOf(hosts), 'create extension hstore');
     assert.notEqual((await hosts.run('pg02', `systemctl start postgresql-${VERSION}`)).status, 0);
     await run('pg01', 'systemctl start pgcm-logs');
   });

@@ -94,11 +94,12 @@ export const subjects: readonly Subject[] = [
     ['etcd-.*|native-two-clusters'],
     src('adapters/etcd/ operations/upkeep/etcd-health operations/upkeep/turns'),
   ),
-  subject('pacemaker', ['(agent|pacemaker)(-.*)?'], src('managers/pacemaker/ member/director member/act/'), [
-    'agent/',
-    'templates/cluster.',
-    'systemd/pacemaker',
-  ]),
+  subject(
+    'pacemaker',
+    ['(agent|pacemaker)(-.*)?|docker-playground'],
+    src('managers/pacemaker/ member/director member/act/'),
+    ['agent/', 'docker/', 'templates/cluster.', 'systemd/pacemaker'],
+  ),
   subject(
     'patroni',
     ['patroni(-.*)?|move-in'],

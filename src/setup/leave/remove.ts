@@ -34,7 +34,10 @@ export async function removeHost(
   const apps = roster.apps.filter((identity) => isNamed(identity, name));
   if (roster.reports.some((report) => report.name === name)) {
     if (apps.length === 0)
-      throw new PgcmError('refused', `pgcm still runs on ${name}. Run there: pgcm leave`);
+      throw new PgcmError(
+        'refused',
+        `pgcm still runs on ${name}. Run there: pgcm leave. If that host has just failed, try again in 10 s`,
+      );
     await revoke(given, apps);
     return 'namesake';
   }

@@ -3,14 +3,14 @@ import assert from 'node:assert/strict';
 import type { Hosts } from '../../../playground/hosts/hosts.js';
 import { readmeHosts } from '../../../playground/hosts/installed.js';
 import { places } from '../../../src/setup/places.js';
-import type { AdviceSite, Fault } from '../../support/advice.js';
+import { cures, type AdviceSite, type Fault } from '../../support/advice.js';
 import { eventually } from '../../support/eventually.js';
 import { paging, placesIn } from '../../support/explained.js';
 import { headingsIn } from '../../support/manual.js';
 import { asRoot, type AdviceReader } from '../advice-site.js';
 import { databaseHosts, logsIn, primaryOf, untilWell } from '../installed-cluster.js';
 import { addInstalledHost } from '../readme-disks.js';
-import { patient, roles, untilWritten } from '../recovery.js';
+import { patient, roles, untilStatus, untilWritten } from '../recovery.js';
 
 const DRY_RUN = { looking: 'pgcm failover --dry-run' };
 
@@ -184,17 +184,16 @@ export async function lostHostsReturn(hosts: Hosts): Promise<Fault> {
 export async function hostLost(hosts: Hosts): Promise<Fault> {
   const { primary, survivor } = await roles(hosts);
   await hosts.kill(survivor);
+  // Until its lease has expired, nobody can call the host lost for good.
+  await untilStatus(hosts, primary, /this member is offline/);
   return { site: asRoot(hosts, primary, DRY_RUN) };
 }
 
 /** The advice gives the command that prints the join command. The reader runs that one on a new host. */
 export async function twoVoters(hosts: Hosts): Promise<Fault> {
   const primary = await primaryOf(hosts);
-  if ((await hosts.run(primary, 'pgcm status')).status === 0) {
-    const { survivor } = await roles(hosts);
-    await hosts.kill(survivor);
-    await hosts.check(primary, `until pgcm remove ${survivor}; do sleep 1; done`, patient);
-  }
+  // This step may run alone.
+  if ((await hosts.run(primary, 'pgcm status')).status === 0) await cures('spare-host-down', hostLost)(hosts);
   await addInstalledHost(hosts, 'pg04', '10.0.0.5');
   const run: AdviceSite['run'] = async ({ command }) => {
     await hosts.check('pg04', await hosts.check(primary, command), patient);

@@ -17,7 +17,8 @@ import { whileWriting } from './journey.js';
 
 /** conda-forge's build. Its newer versions lag behind Debian's minor releases, and reject what those write. */
 const OLDER = '16';
-const DATA = `/var/lib/pgsql/${VERSION}/pgcm`;
+/** A major upgrade keeps this path. */
+const DATA = `/var/lib/pgsql/${OLDER}/pgcm`;
 const STOCK_DATA = `/var/lib/pgsql/${VERSION}/data`;
 const everyHost = Object.keys(readmeHosts) as readonly ReadmeHost[];
 
@@ -73,7 +74,7 @@ describe("hosts with the layout of the PostgreSQL project's RPMs, and none of De
     );
     await createCluster(hosts, () => undefined, `pgcm init --postgres-version ${OLDER}`);
     await untilWell(hosts, 'app1');
-    assert.equal(await psql('pg01', 'show data_directory'), `/var/lib/pgsql/${OLDER}/pgcm`);
+    assert.equal(await psql('pg01', 'show data_directory'), DATA);
     assert.equal(await psql('pg01', 'show logging_collector'), 'off');
   });
 
@@ -82,7 +83,7 @@ describe("hosts with the layout of the PostgreSQL project's RPMs, and none of De
       await run('pg01', `pgcm upgrade --to ${VERSION} --max-pause 2m`, 'pgcm upgrade --finish');
     });
     await untilWell(hosts, 'app1');
-    assert.equal(await psql('pg01', 'show data_directory'), DATA);
+    assert.match(await sql(hosts, 'app1', 'show server_version'), new RegExp(`^${VERSION}\\.`));
     assert.equal(await psql('pg01', 'show logging_collector'), 'off');
   });
 

@@ -14,11 +14,11 @@ journey.step(
 );
 journey.step(
   'a reverted primary starts alone at last, and the advice of pgcm status brings the rows back',
-  revertedDisks.returnAlone,
+  cures('member-keeps-commits', revertedDisks.returnAlone),
 );
 journey.step(
   'pgcm recover forces a promotion, and the old primary keeps its commits',
-  cures('member-keeps-commits', lostMember.forcePromotion),
+  lostMember.forcePromotion,
 );
 // This turns backups on. In the steps above, no archive may have the lost WAL.
 journey.step(

@@ -2,12 +2,10 @@
 import assert from 'node:assert/strict';
 import type { Hosts } from '../../../playground/hosts/hosts.js';
 import { readmeHosts } from '../../../playground/hosts/installed.js';
-import type { Fault } from '../../support/advice.js';
 import { eventually } from '../../support/eventually.js';
-import { asRoot } from '../advice-site.js';
 import { databaseHosts, sql, untilWell } from '../installed-cluster.js';
 import { whileWriting } from '../journey.js';
-import { block, direct, insert, patient, roles, untilStatus, untilWritten } from '../recovery.js';
+import { block, direct, insert, patient, rejoin, roles, untilStatus, untilWritten } from '../recovery.js';
 
 /**
  * The host that joined when etcd had one member. Its etcd cannot start without its data. A member whose settings list
@@ -21,7 +19,7 @@ async function joinedSecond(hosts: Hosts): Promise<string> {
   return assert.fail('no host has settings that list two members of etcd');
 }
 
-export async function forcePromotion(hosts: Hosts): Promise<Fault> {
+export async function forcePromotion(hosts: Hosts): Promise<void> {
   await sql(hosts, 'app1', 'create table if not exists t (round text, n int, primary key (round, n))');
   const { primary, sync, survivor } = await roles(hosts);
   for (const name of [sync, survivor])
@@ -48,9 +46,7 @@ export async function forcePromotion(hosts: Hosts): Promise<Fault> {
   await untilStatus(hosts, 'app1', new RegExp(`${primary} has 5 commits that the cluster lacks`));
   for (const name of [sync, survivor])
     await hosts.check(sync, `pgcm member set ${name} priority=50`, patient);
-  const check = async (): Promise<void> =>
-    assert.doesNotMatch(await untilWell(hosts, 'app1'), /declared lost/);
-  return { site: asRoot(hosts, sync), take: [-1], check };
+  await rejoin(hosts, [primary]);
 }
 
 /** It must come before any step in which a host joins again, because that rewrites the settings of its etcd. */

@@ -2,10 +2,12 @@
 import assert from 'node:assert/strict';
 import type { Hosts } from '../../../playground/hosts/hosts.js';
 import type { ReadmeHost } from '../../../playground/hosts/installed.js';
+import type { Fault } from '../../support/advice.js';
 import { eventually } from '../../support/eventually.js';
+import { asRoot } from '../advice-site.js';
 import { sql, untilWell } from '../installed-cluster.js';
 import { whileWriting } from '../journey.js';
-import { direct, insert, patient, rejoin, roles, untilStatus, untilWritten } from '../recovery.js';
+import { direct, insert, patient, roles, untilStatus, untilWritten } from '../recovery.js';
 
 /** Both entitled members lose their power, and `victim` returns without its last 20 commits. */
 async function revert(
@@ -52,7 +54,7 @@ export async function returnFirst(hosts: Hosts): Promise<void> {
   );
 }
 
-export async function returnAlone(hosts: Hosts): Promise<void> {
+export async function returnAlone(hosts: Hosts): Promise<Fault> {
   await sql(hosts, 'app1', 'create table if not exists t (round text, n int, primary key (round, n))');
   const { survivor } = await roles(hosts);
   // Without its pgcm, the third member does not offer the WAL that the victim lacks.
@@ -78,5 +80,6 @@ export async function returnAlone(hosts: Hosts): Promise<void> {
   await direct(hosts, victim, await hosts.check(other, dump.replace('TABLE DATABASE', 't app')));
   assert.equal(await rowsOf(hosts, 'late'), '20');
   assert.equal((await hosts.run(other, 'pgcm rejoin')).status, 3);
-  await rejoin(hosts, [other, survivor]);
+  await hosts.check(survivor, 'pgcm rejoin --yes', patient);
+  return { site: asRoot(hosts, victim), says: new RegExp(`${other} has 20`), take: [-1] };
 }

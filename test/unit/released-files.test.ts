@@ -4,6 +4,11 @@ import { mkdir, mkdtemp, realpath, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it, type TestContext } from 'node:test';
+import { readInheritance } from '../../src/adapters/postgres/data/inheritance.js';
+import { kitText, readKit } from '../../src/cli/backup/kit.js';
+import { parseSite, siteText } from '../../src/operations/backup/site-record.js';
+import { readEtcdCopy } from '../../src/operations/recovery/etcd-copy.js';
+import { readKeys } from '../../src/operations/recovery/plan.js';
 import { requireVolume } from '../../src/adapters/postgres/disk/volume.js';
 import { readCloneSource } from '../../src/operations/restore/refresh.js';
 import { choiceOfFollower } from '../../src/setup/init/follower.js';
@@ -11,6 +16,13 @@ import { places } from '../../src/setup/places.js';
 import type { System } from '../../src/setup/system.js';
 import { requireNoSuccessor } from '../../src/operations/backup/successor.js';
 import { FollowerFiles } from '../../src/operations/follower/files.js';
+
+async function stateWith(t: TestContext, name: string, text: (state: string) => string): Promise<string> {
+  const state = await realpath(await mkdtemp(join(tmpdir(), 'pgcm-released-')));
+  t.after(() => rm(state, { recursive: true }));
+  await writeFile(join(state, name), text(state));
+  return state;
+}
 
 describe('the files of release 07611097', () => {
   it("a follower's record of format 1 opens", async (t) => {
@@ -44,13 +56,6 @@ describe('the files of release 07611097', () => {
 });
 
 describe('the files of release 6dff7cde', () => {
-  async function stateWith(t: TestContext, name: string, text: (state: string) => string): Promise<string> {
-    const state = await realpath(await mkdtemp(join(tmpdir(), 'pgcm-released-')));
-    t.after(() => rm(state, { recursive: true }));
-    await writeFile(join(state, name), text(state));
-    return state;
-  }
-
   it('`volume` keeps new data off the disk under a missing volume', async (t) => {
     const stateDirectory = await stateWith(t, 'volume', (state) => `${state}/disk\n`);
     const dataDirectory = join(stateDirectory, 'disk/data');
@@ -79,5 +84,43 @@ describe('the files of release 6dff7cde', () => {
       port: 5433,
       dataDirectory: '/srv/data',
     });
+  });
+});
+
+describe('the files of release 40fa8987', () => {
+  it('a recovery kit opens whole', async (t) => {
+    const text =
+      '{"pgcm_recovery_kit":1,"repository":{"id":"4f1c","options":{"repo1-path":"/mnt/backups"},"authority":""},"policy":{"repository":"4f1c","location":"/mnt/backups","is_on":true,"every_ms":86400000,"offset_ms":7200000,"full_every_ms":604800000,"verify_every_ms":604800000,"keep":"14d","scratch":""},"secrets":{"postgres":"15","place":{"dataDirectory":"/srv/data","configFile":"","port":5432},"replicaFallback":"primary","delayPackets":true,"passwords":{"standby":"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa","proxy":"bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb","app":"cccccccccccccccccccccccccccccccccccccccccccccccc"}}}';
+    const state = await stateWith(t, 'kit.json', () => text);
+    assert.deepEqual(JSON.parse(kitText(await readKit(join(state, 'kit.json')))), JSON.parse(text));
+  });
+
+  it('the record of the site in a repository opens whole', () => {
+    const text = String.raw`{"pgcm_site":1,"syncMode":"strict","bouncer":{"authType":"scram-sha-256"},"hashes":{"replicator":"5f1c"},"rules":{"pg_hba.conf":"host all all all scram-sha-256\n","pg_ident.conf":""},"settings":{"max_prepared_transactions":"0"},"config":{"work_mem":"8MB"},"missingFiles":[]}`;
+    assert.deepEqual(JSON.parse(siteText(parseSite(text) ?? assert.fail())), JSON.parse(text));
+  });
+
+  it('`inheritance.json` opens whole', async (t) => {
+    const text =
+      '{"syncMode":"strict","syncStandbys":2,"hashes":{"replicator":"5f1c"},"notes":["Save a new kit."]}';
+    const stateDirectory = await stateWith(t, 'inheritance.json', () => text);
+    assert.deepEqual(await readInheritance({ stateDirectory }), JSON.parse(text));
+  });
+
+  it('`etcd-copy.json` gives a recovery its users, and the records in etcd', async (t) => {
+    const text = String.raw`{"format":1,"keys":[["/pgcm/entitlement","{\"system\":\"7\",\"counter\":1,\"primary\":\"pg01\",\"timeline\":1,\"claimant\":\"\",\"claimed\":0,\"entitled\":{\"pg01\":\"0/1\"},\"highest\":1}"],["/pgcm/cluster/members/pg01","{\"name\":\"pg01\",\"host\":\"host-pg01\",\"address\":\"10.77.0.11\",\"port\":5432,\"api\":\"10.77.0.11:8080\",\"format\":1}"],["/pgcm/cluster/spec","{\"revision\":1,\"settings\":{\"archive_command\":\"cp %p /archive\"},\"hba\":[\"host app app all md5\"],\"members\":[],\"format\":1}"]],"cluster":"9d2f","members":[{"name":"pg01","clientUrls":["https://10.0.0.1:2379"],"isLearner":false}],"apps":["app-app1"]}`;
+    const state = await stateWith(t, 'etcd-copy.json', () => text);
+    const copy = (await readEtcdCopy(join(state, 'etcd-copy.json'))) ?? assert.fail();
+    assert.deepEqual(copy, JSON.parse(text));
+    const { record, members, spec } = readKeys(copy.keys, 'pg01');
+    assert.deepEqual([record.primary, [...record.entitled]], ['pg01', [['pg01', 1n]]]);
+    assert.deepEqual(
+      members.map(({ api }) => api),
+      ['10.77.0.11:8080'],
+    );
+    assert.deepEqual(
+      [spec?.settings, spec?.hba],
+      [{ archive_command: 'cp %p /archive' }, ['host app app all md5']],
+    );
   });
 });

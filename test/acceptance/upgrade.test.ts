@@ -144,6 +144,9 @@ function updateTests({ cluster, switchOverUnderLoad }: Upgraded): void {
     await untilWell(cluster(), 'app1');
     assert.match(await cluster().check('app1', steps.close), /app1 is not closed yet/);
     const primary = await primaryOf(cluster());
+    const refusal = await cluster().run(primary, `pgcm config set hba='host all all 192.0.2.0/24 reject'`);
+    assert.equal(refusal.status, 3, refusal.stdout + refusal.stderr);
+    assert.match(refusal.stderr, /pgcm update-setup/);
     const psql = (port: number): string =>
       `psql -XAt 'host=${primary} port=${port} user=app dbname=app passfile=/etc/pgcm/app.pgpass sslmode=disable'`;
     const sleeping = "select count(*) from pg_stat_activity where query = 'select pg_sleep(30)'";

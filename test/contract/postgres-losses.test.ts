@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { rmSync, utimesSync } from 'node:fs';
+import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { unloggedTablesResponse } from '../../src/adapters/grpc/checkup.js';
 import { unloggedTables } from '../../src/adapters/postgres/checkup/unlogged.js';
@@ -139,6 +141,8 @@ describe('what a switchover names beforehand', () => {
     const sessions = async (): Promise<unknown> =>
       (await run(pg01, `SELECT sessions FROM pg_stat_database WHERE datname = 'plain'`))[0]?.['sessions'];
     await run(pg01, 'CREATE DATABASE plain', 'CREATE DATABASE spaced');
+    const [plain] = await run(pg01, `SELECT oid::text FROM pg_database WHERE datname = 'plain'`);
+    utimesSync(join(pg01.data, 'base', String(plain?.['oid'])), 0, 0);
     const login = { ...loginOf(pg01), database: 'spaced' };
     await withConnection(login, 10_000, never, async (session) => {
       await session.query('SET allow_in_place_tablespaces = on');
@@ -148,6 +152,14 @@ describe('what a switchover names beforehand', () => {
     assert.match(await said('unlogged-tables'), /spaced.public.carts/);
     assert.equal(await sessions(), '0');
     await run(pg01, 'DROP DATABASE spaced');
+  });
+
+  it('an unlogged table whose init fork a listing has missed, as it can during a rewrite', async () => {
+    await run(pg01, 'CREATE UNLOGGED TABLE jobs AS SELECT 1');
+    const [row] = await run(pg01, `SELECT pg_relation_filepath('jobs') AS file`);
+    rmSync(join(pg01.data, `${String(row?.['file'])}_init`));
+    assert.match(await said('unlogged-tables'), /postgres.public.jobs/);
+    await run(pg01, 'DROP TABLE jobs');
   });
 
   it('a used unlogged sequence, unless its table is emptied too', async () => {

@@ -55,7 +55,8 @@ const relationsWith = (state: string): string => `
 
 /**
  * The databases in which a login would find nothing: each unlogged relation has an init fork, and the changes of a table
- * also count for its database.
+ * also count for its database. A listing can miss both the old and the new fork of a table that is being rewritten. So it
+ * counts only if the folder's time, which is read afterwards, shows no recent change.
  */
 const UNAFFECTED = `
   WITH folders AS (
@@ -65,7 +66,9 @@ const UNAFFECTED = `
     WHERE version ^@ ('PG_' || current_setting('server_version_num')::int / 10000 || '_'))
   SELECT d.datname::text FROM pg_database d JOIN pg_stat_database ON datid = d.oid
   WHERE datallowconn AND tup_inserted + tup_updated + tup_deleted < ${MANY_CHANGES} AND NOT EXISTS (
-    SELECT FROM folders, pg_ls_dir(folder || '/' || d.oid, true, false) file WHERE right(file, 5) = '_init')`;
+    SELECT FROM folders, concat(folder, '/', d.oid) path WHERE CASE
+      WHEN EXISTS (SELECT FROM pg_ls_dir(path, true, false) file WHERE right(file, 5) = '_init') THEN true
+      ELSE (pg_stat_file(path, true)).modification > now() - interval '2 s' END)`;
 
 const LOCK_NOT_AVAILABLE = '55P03';
 const NO_SUCH_DATABASE = '3D000';

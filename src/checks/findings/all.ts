@@ -23,6 +23,7 @@ import {
 import {
   lostBackupFindings,
   lostSlotFindings,
+  uncopiedSlotFindings,
   unreadySlotFindings,
   weighLoss,
   type LossOptions,
@@ -156,6 +157,7 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     if (role === 'primary' || (barred === undefined && (syncState === 'sync' || asyncTargets === true)))
       spare.delete(name);
   const ofMembers = memberFindings(facts);
+  const target = chooseTarget(facts, { to: undefined, maxLag: Infinity });
   return [
     ...routeFindings(facts),
     ...managerFindings(facts),
@@ -180,6 +182,7 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     ...oldBouncerFindings(facts),
     ...packetRuleFindings(facts),
     ...needsSessionFindings(facts),
+    ...(target === undefined ? [] : uncopiedSlotFindings(facts, target)),
     ...unreadySlotFindings(facts),
     ...leftSlotFindings(facts),
     ...badBackupFindings(facts),

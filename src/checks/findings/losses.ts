@@ -38,12 +38,15 @@ export function blindFindings(primary: NodeFacts): readonly Finding[] {
 }
 
 export function lostSlotFindings(facts: Facts, target: string): readonly Finding[] {
-  const lost = slotsMissingOn(facts, target);
+  return [...uncopiedSlotFindings(facts, target), ...notReady(slotsMissingOn(facts, target), target)];
+}
+
+/** The primary's slots that nobody copies to the target. */
+export function uncopiedSlotFindings(facts: Facts, target: string): readonly Finding[] {
   return [
-    ...inParts(lost.filter(({ copied }) => !copied)).map((slots) =>
+    ...inParts(slotsMissingOn(facts, target).filter(({ copied }) => !copied)).map((slots) =>
       lossFinding('loses-logical-slots', primaryNode(facts)?.name ?? [], { slots, target }),
     ),
-    ...notReady(lost, target),
     ...lostPhysicalSlots(facts, target),
   ];
 }

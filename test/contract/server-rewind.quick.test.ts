@@ -20,6 +20,7 @@ import { rewind } from '../../src/adapters/postgres/data/rewind.js';
 import { writeSettings } from '../../src/adapters/postgres/settings/settings.js';
 import { unfinishedWork } from '../../src/adapters/postgres/data/state-files.js';
 import { PostgresServer } from '../../src/adapters/postgres/server.js';
+import { ownWal } from '../../src/operations/recovery/own-wal.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
@@ -55,6 +56,9 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
       await old.end(signal);
       await rewind(old.options, next.upstream, never, mayReplace);
       assert.equal(await unfinishedWork(old.options), undefined);
+      // After a crash at this point, the note of the data's past is outdated.
+      const { twin, missing } = await ownWal(old.options).past.compare(next.upstream, 2, true, never);
+      assert.deepEqual([twin, missing?.count, missing?.doubt], [undefined, 0, '']);
       await old.start();
       await hasStreamingStandby(next);
       await old.catchesUpWith(next);

@@ -62,7 +62,7 @@ describe('two timelines with the same number and the same fork', () => {
     );
   });
 
-  it('differ in a base backup that has not started yet, if it is from before the adoption', async () => {
+  it('differ in a base backup that has not started yet, whatever the note of its past says', async () => {
     const copies: Member[] = [];
     const copyOf = async (source: Member): Promise<number> =>
       copies.push((await members.add(`pg0${copies.length + 3}`, source)).member);
@@ -75,8 +75,9 @@ describe('two timelines with the same number and the same fork', () => {
         await writeKnownPast(options, { system, timeline: known, adoptions: [] });
         found.push((await ownWal(options).past.compare(second.upstream, timeline, false, never)).twin);
       }
-    // A note from before the copy says nothing about this data.
-    assert.deepEqual(found, [timeline, undefined, undefined, undefined]);
+    assert.deepEqual(found, [timeline, timeline, undefined, undefined]);
+    const isTwin = copies.map(({ options }) => ownWal(options).past.isTwinOf(second.upstream, never));
+    assert.deepEqual(await Promise.all(isTwin), [true, false]);
   });
 
   it('are not suspected of a standby that has streamed from the primary', async () => {

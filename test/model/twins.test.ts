@@ -7,8 +7,9 @@ const withPgcm = { byHand: 2, byPgcm: 1, commits: 1 };
 const twice = { byHand: 2, byPgcm: 0, commits: 2, skipped: 2 };
 const skipping = { byHand: 1, byPgcm: 1, commits: 1, skipped: 2 };
 const restoring = { byHand: 0, byPgcm: 2, commits: 1, restores: true };
+const forgetting = { ...restoring, forgets: true };
 
-for (const bounds of [withPgcm, twice, skipping, restoring])
+for (const bounds of [withPgcm, twice, skipping, restoring, forgetting])
   test(`no acknowledged commit is destroyed with ${JSON.stringify(bounds)}`, () => {
     const { finding, complete } = exploreTwins(bounds);
     assert.equal(told(finding), 'nothing');
@@ -25,9 +26,14 @@ describe('if one rule for twin timelines is missing, the model finds a problem',
     alone: /is destroyed$/,
     gone: /has recycled its WAL, and follows/,
     claims: /restores etcd.*is destroyed$/s,
+    unlisted: /restores etcd.*is destroyed$/s,
     bytes: /needs an administrator$/,
   };
-  const special: Partial<Record<TwinRule, TwinBounds>> = { alone: skipping, claims: restoring };
+  const special: Partial<Record<TwinRule, TwinBounds>> = {
+    alone: skipping,
+    claims: restoring,
+    unlisted: forgetting,
+  };
   for (const [rule, expected] of Object.entries(leads) as [TwinRule, RegExp][])
     test(`${rule}: ${twinRules[rule]}`, () =>
       assert.match(told(exploreTwins(special[rule] ?? withPgcm, [rule]).finding), expected));

@@ -29,6 +29,7 @@ export const twinRules = {
   alone: 'a member that was promoted by hand counts its commits, whatever the record says',
   gone: 'WAL that cannot be compared counts as different',
   claims: "a member that remembers other claims than the record's is compared, and counts its commits",
+  unlisted: 'so is a member whose last claim, or a later one, is not in the record',
   bytes: 'equal WAL clears a member',
 } as const;
 
@@ -61,6 +62,8 @@ export interface TwinBounds {
   readonly skipped?: number;
   /** Whether etcd can return to its first record. Only then do the counter and the claims matter. */
   readonly restores?: boolean;
+  /** Whether a promotion can be missing from `claims`: a daemon of 0.6.0 lists none, and only the last ones are kept. */
+  readonly forgets?: boolean;
 }
 
 type Has = (rule: TwinRule) => boolean;
@@ -87,8 +90,11 @@ function returns({ record }: Twins, member: Member, primary: Member, isGone: boo
   const { name, wal, past } = member;
   const [own, theirs, timeline] = [lineageIn(wal), lineageIn(primary.wal), timelineOf(wal)];
   const told = {
+    ...record,
+    // The rule spares a past that an administrator has given up.
+    ...(!has('unlisted') && { adopted: Infinity }),
     adoptions: has('adoption') ? record.adoptions : past.adoptions,
-    claims: has('claims') ? record.claims : [],
+    ...(!has('claims') && { claims: [], adopted: Infinity }),
   };
   const since = unsureSince({ ...past, ...(!has('note') && { timeline: Infinity }) }, told);
   const fork = Math.min(Number(forkOf(own, theirs) ?? 0n), wal.length, primary.wal.length);
@@ -131,10 +137,21 @@ function promotions(state: Twins, { name, wal, past }: Member, bounds: TwinBound
     // A promotion by hand begins with a restart of all members.
     unproven: unprovenAfter(record, { member: name, timeline: next, isProven: bounds.byHand === 0 }),
   };
+  const isPromoted =
+    byPgcm < bounds.byPgcm && record.entitled.has(name) && (past.counter ?? 0) <= record.counter;
+  const promoted = (when: boolean, what: string, after: Entitlement): Change => [
+    when,
+    what,
+    { wal: [...wal, `${next}${name}`], past: pastIn(after) },
+    { primary: name, byPgcm: byPgcm + 1, record: after },
+  ];
+  const forgets = isPromoted && bounds.forgets === true;
   return [
     [name === 'A' && state.backup !== undefined, 'restores etcd', {}, { record: state.backup ?? record, backup: undefined }],
     [byHand < bounds.byHand, 'is promoted by hand', { wal: [...wal, `${timelineOf(wal) + 1 + (bounds.skipped ?? 0)}${name}`], past: { ...past, beyond: 'promoted' } }, { primary: name, byHand: byHand + 1 }],
-    [byPgcm < bounds.byPgcm && record.entitled.has(name) && (past.counter ?? 0) <= record.counter, 'is promoted by pgcm', { wal: [...wal, `${next}${name}`], past: pastIn(confirmed) }, { primary: name, byPgcm: byPgcm + 1, record: confirmed }],
+    promoted(isPromoted, 'is promoted by pgcm', confirmed),
+    promoted(forgets, 'is promoted by pgcm 0.6.0', { ...confirmed, claims: record.claims }),
+    promoted(forgets, 'is promoted, and the earlier claims are forgotten', { ...confirmed, claims: confirmed.claims?.slice(-1) }),
   ]; // oxfmt-ignore
 }
 
@@ -196,7 +213,7 @@ function broken({ members, written, harm }: Twins): string | undefined {
 }
 
 export function exploreTwins(bounds: TwinBounds, without: readonly TwinRule[] = []): Exploration<Twins> {
-  const has: Has = (rule) => !without.includes(rule);
+  const has: Has = (rule) => !without.includes(rule) && (rule !== 'unlisted' || bounds.restores === true);
   const record: Entitlement = {
     ...{ system: '7', counter: 1, primary: 'A', timeline: 1, highest: 1, claim: undefined },
     entitled: new Map([['A', 0n], ['B', 0n]]), // oxfmt-ignore

@@ -175,7 +175,7 @@ describe('a member that returns', () => {
   });
 
   it('is not compared on a timeline that it has reached through the archive, unless it was promoted', async () => {
-    const now = promoted(record, 'pg01');
+    const now = promoted(record, 'pg03');
     for (const [isGuided, hasSignal, expected] of [
       [true, true, []],
       [false, true, [[4, false]]],
@@ -256,6 +256,51 @@ describe("an older copy of etcd's data", () => {
     wal.comparison = { twin: last.timeline, missing: commits(5) };
     assert.equal((await examine(now)).kind, 'kept');
     assert.deepEqual(wal.compared, [[last.timeline, true]]);
+  });
+
+  const byOldDaemon = (before: Entitlement, member: string): Entitlement => ({
+    ...promoted(before, member),
+    claims: before.claims,
+  });
+  const muchLater = (before: Entitlement): Entitlement =>
+    Array.from({ length: 20 }).reduce<Entitlement>((one) => promoted(one, 'pg03'), before);
+  const alone = lostRecords['went on alone'];
+  for (const [how, last, now] of [
+    ['a daemon of 0.6.0 makes the claim', alone, byOldDaemon(copy, 'pg01')],
+    ['a listed claim follows that', alone, promoted(byOldDaemon(copy, 'pg01'), 'pg03')],
+    ['such a daemon makes a twin', promoted(record, 'pg02'), byOldDaemon(record, 'pg01')],
+    [
+      'a listed claim follows that twin',
+      promoted(record, 'pg02'),
+      promoted(byOldDaemon(record, 'pg01'), 'pg03'),
+    ],
+    ['such daemons make both twins', byOldDaemon(record, 'pg02'), byOldDaemon(record, 'pg01')],
+    ['the record has forgotten the claim', alone, muchLater(promoted(copy, 'pg01'))],
+  ] as const)
+    it(`costs no commit if ${how}`, async () => {
+      const { wal, examine } = returning(last.timeline, last);
+      wal.comparison = { missing: commits(5) };
+      assert.equal((await examine(now)).kind, 'kept');
+      assert.deepEqual(wal.compared, [[last.timeline, true]]);
+    });
+
+  it('restarts no standby for a promotion by a daemon of 0.6.0', async () => {
+    const { own } = returning(copy.timeline, copy);
+    await own.kept();
+    assert.equal(own.isUncompared(byOldDaemon(copy, 'pg01')), false);
+  });
+
+  it('is not suspected for the timelines that an adoption or a restore has skipped', async () => {
+    const skipped = { ...copy, claims: undefined, highest: copy.highest + 16 };
+    const restored = { ...copy, timeline: 20, highest: 20, adopted: 20 };
+    for (const [last, before] of [
+      [skipped, skipped],
+      [copy, restored],
+    ] as const) {
+      const { wal, examine } = returning(last.timeline, last);
+      await examine(promoted(before, 'pg01'));
+      assert.deepEqual(wal.compared, []);
+    }
   });
 
   it('is never suspected within one line of records', () => {

@@ -28,7 +28,7 @@ export interface Entitlement {
   readonly unproven?: readonly TimelineRange[] | undefined;
   /** What the last promotions have left unreplayed, oldest first. See lost-wal.ts. */
   readonly tails?: readonly DroppedTail[] | undefined;
-  /** Equals `timeline` until the standby that `pgcm adopt` has chosen is promoted. The others' commits are given up. */
+  /** Equals `timeline` until the standby that `pgcm adopt` or a restore has chosen is promoted. The others' commits are given up. */
   readonly adopted?: number | undefined;
   /** The adoptions that have brought timelines from outside of pgcm into the cluster, oldest first. See known-past.ts. */
   readonly adoptions?: readonly Adoption[] | undefined;

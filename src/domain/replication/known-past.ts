@@ -20,11 +20,16 @@ export interface KnownPast {
   /** The counter of the record at that time, and its last claim. */
   readonly counter?: number | undefined;
   readonly claim?: PastClaim | undefined;
+  /** The last timeline that the record had given out, without a pending claim. */
+  readonly highest?: number | undefined;
+  /** The primary of `timeline`. */
+  readonly primary?: string | undefined;
   /** The data has reached a later timeline since. If that was `promoted` by hand, the record says nothing about its commits. */
   readonly beyond?: 'reached' | 'promoted' | undefined;
 }
 
-type RecordedPast = Pick<Entitlement, 'adoptions' | 'claims'>;
+/** A host that a recovery has declared lost gets only the adoptions. */
+type RecordedPast = Partial<Pick<Entitlement, 'adoptions' | 'claims' | 'adopted' | 'timeline' | 'primary'>>;
 
 /** The notice of a recovery repeats them for each lost host, and must fit into one request. */
 const MOST_ADOPTIONS = 4;
@@ -34,7 +39,9 @@ const MOST_CLAIMS = 20;
 /** The past of data that fits this record. */
 export function pastIn(record: Entitlement, timeline = record.timeline): KnownPast {
   const { system, counter, adoptions = [], claims } = record;
-  return { system, timeline, adoptions, counter, claim: claims?.at(-1) };
+  const highest = record.claim === undefined ? record.highest : record.claim.timeline - 1;
+  const primary = timeline === record.timeline ? record.primary : undefined;
+  return { system, timeline, adoptions, counter, claim: claims?.at(-1), highest, primary };
 }
 
 /** The next version of the record, in which `member` claims the next timeline. */
@@ -55,6 +62,21 @@ export function strangeClaim(past: KnownPast | undefined, { claims }: RecordedPa
   if (isSame) return undefined;
   // The older copy may have had no claim. A later one then shows it by using a number again.
   return found ?? claims?.find(({ timeline }) => timeline <= (known?.timeline ?? 0));
+}
+
+/**
+ * Whether the record lacks claims that `strangeClaim` would need: it keeps only the last ones, and a daemon of 0.6.0 lists
+ * none. That is usually harmless, so it stops no running standby. An administrator's choice of data has its own rules.
+ */
+function lacksClaims(past: KnownPast | undefined, record: RecordedPast): boolean {
+  const { timeline, primary, adopted = 0, adoptions, claims = [] } = record;
+  if (past === undefined || timeline === undefined) return false;
+  if (past.timeline <= adopted || adoptedApart(past.adoptions, adoptions) < Infinity) return false;
+  if (timeline <= past.timeline) return (past.primary ?? primary) !== primary;
+  const { highest = past.timeline, claim } = past;
+  const later = claims.filter((one) => highest < one.timeline && one.timeline <= timeline);
+  const isForgotten = claim !== undefined && claims.every(({ counter }) => counter !== claim.counter);
+  return isForgotten || later.length < timeline - highest;
 }
 
 /** The record's `adoptions` for a cluster that goes on with this data. */
@@ -80,13 +102,14 @@ export function adoptedApart(one: readonly Adoption[] = [], other: readonly Adop
 export function unsureSince(past: KnownPast | undefined, record: RecordedPast): number {
   const [known, strange] = [past?.timeline ?? Infinity, strangeClaim(past, record)];
   // The first timeline has no twin.
-  const own = strange === undefined ? known + 1 : Math.max(2, Math.min(known, strange.timeline));
+  const isSure = strange === undefined && !lacksClaims(past, record);
+  const own = isSure ? known + 1 : Math.max(2, Math.min(known, strange?.timeline ?? known));
   return Math.min(adoptedApart(past?.adoptions, record.adoptions), own);
 }
 
 /** Whether the record's rules about acknowledged commits say nothing about this data. */
 export const isOutsideRecord = (past: KnownPast | undefined, record: RecordedPast): boolean =>
-  past?.beyond === 'promoted' || strangeClaim(past, record) !== undefined;
+  past?.beyond === 'promoted' || strangeClaim(past, record) !== undefined || lacksClaims(past, record);
 
 /** The last timeline that both lineages have with the same past, or 0. */
 export const lastCommonNumber = (own: Lineage, theirs: Lineage): number =>

@@ -1,5 +1,5 @@
 import { WalSpool } from '../../adapters/postgres/archive/wal-spool.js';
-import { compareLastBytes, endOfFiles } from '../../adapters/postgres/data/compare.js';
+import { compareLastBytes } from '../../adapters/postgres/data/compare.js';
 import {
   hasStandbySignal,
   readKnownPast,
@@ -49,9 +49,6 @@ async function compare(
   signal: AbortSignal,
 ): Promise<PastComparison> {
   const { options } = context;
-  // A base backup or a rewind has taken this data from the cluster. But the record may have disowned that timeline since.
-  const isDisowned = since <= ((await readKnownPast(options))?.timeline ?? 0);
-  if (!isDisowned && (await endOfFiles(options, signal)).isIncomplete === true) return {};
   const theirs = await readPrimaryWal(options, primary, signal);
   const wal = await WalFiles.open(options, signal);
   const lineage = lineageOf(theirs.history, theirs.timeline, theirs.flushed);
@@ -112,7 +109,6 @@ async function compareTimeline(
 }
 
 async function isTwinOf(context: Context, source: Upstream, signal: AbortSignal): Promise<boolean> {
-  if ((await endOfFiles(context.options, signal)).isIncomplete === true) return false;
   const wal = await WalFiles.open(context.options, signal);
   const { timeline, control } = wal;
   if (timeline === 1) return false;

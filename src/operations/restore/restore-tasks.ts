@@ -87,6 +87,7 @@ async function writeRecord(
     primary: member,
     timeline,
     highest: timeline,
+    adopted: timeline,
     claim: undefined,
     entitled,
   };

@@ -18,6 +18,8 @@ const knownPast = z.object({
   adoptions: z.array(z.object({ id: z.string(), since: z.int() })).readonly(),
   counter: z.int().optional(),
   claim: z.object({ member: z.string(), timeline: z.int(), counter: z.int() }).optional(),
+  highest: z.int().optional(),
+  primary: z.string().optional(),
   beyond: z.enum(['reached', 'promoted']).optional(),
 });
 

@@ -99,8 +99,9 @@ export class OwnCommits {
       timeline = await this.#wal.timeline(signal);
     } catch (error) {
       if (hasCode(error, 'aborted', 'timed-out')) throw error;
-      const isOutside = this.#past.needsComparison(record) || (await this.isEarlierData());
-      const reached = isOutside ? undefined : (this.#past.of(record)?.timeline ?? 1);
+      const past = this.#past.of(record);
+      const isOutside = this.#past.needsComparison(record) || isOutsideRecord(past, record);
+      const reached = isOutside || (await this.isEarlierData()) ? undefined : (past?.timeline ?? 1);
       return { kind: 'unreadable', why: describeError(error), reached };
     }
     const foreign = await this.#examinePast(record, primary, timeline, signal);

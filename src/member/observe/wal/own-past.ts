@@ -62,7 +62,8 @@ export class OwnPast {
     if (known === undefined || timeline <= known.timeline || known.beyond === 'promoted') return;
     if (record?.timeline === timeline && record.entitled.has(member)) return;
     const isByHand = timeline > (record?.highest ?? Infinity) || !(await this.#files.hasStandbySignal());
-    if (!isByHand && timeline <= (known.target ?? 0)) this.#storeLater({ ...known, timeline });
+    if (!isByHand && timeline <= (known.target ?? 0))
+      this.#storeLater({ ...known, timeline, primary: undefined });
     else await this.#store({ ...known, beyond: isByHand ? 'promoted' : 'reached' });
   }
 

@@ -89,7 +89,7 @@ const json = z.object({
         'The last promotions that ended before the received WAL. For a member with a complete record between the two LSNs, such a promotion counts as `unproven`. Omitted if there is none.',
     }),
   adopted: timeline(
-    'Set by `pgcm adopt`: the promotion that ends this timeline does not count as unproven.',
+    'Set by `pgcm adopt` and by a restore: the promotion that ends this timeline does not count as unproven.',
   ).optional(),
   adoptions: adoptions.optional().meta({
     description:

@@ -392,11 +392,22 @@ export interface OldPrimary {
 
 /** The local PostgreSQL after its shutdown as the primary. */
 export interface StoppedPrimary {
+  lastCheckpoint(signal: AbortSignal): Promise<TimelineSwitch>;
+
+  /**
+   * The last checkpoint before pgcm has shut the primary down for a restart. The note is void after a boot: the disk may
+   * have been rolled back, and would then give the timeline a second history.
+   */
+  readonly note: {
+    read(): Promise<TimelineSwitch | undefined>;
+    write(checkpoint: TimelineSwitch | undefined): Promise<void>;
+  };
+
   /** The shutdown checkpoint. Undefined unless PostgreSQL has last run as a primary, and has shut down cleanly. */
   cleanShutdown(signal: AbortSignal): Promise<TimelineSwitch | undefined>;
 
-  /** How far that member has WAL. Undefined unless it is a standby. */
-  receivedBy(standby: Upstream, signal: AbortSignal): Promise<bigint | undefined>;
+  /** How far that member has WAL. Undefined unless it is a standby that has no later timeline. */
+  receivedBy(standby: Upstream, timeline: number, signal: AbortSignal): Promise<bigint | undefined>;
 
   /** Starts PostgreSQL without a recovery, so it keeps its timeline and its unlogged tables. The barrier blocks commits. */
   start(signal: AbortSignal): Promise<void>;

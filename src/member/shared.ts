@@ -60,13 +60,6 @@ const inPlace = (operation: Operation | undefined): string | undefined =>
     ? operation.from
     : undefined;
 
-/** Changes with the phase of the running operation, and whenever a restart in place advances. */
-function stageOf(known: Coordination | undefined): string {
-  const operation = running(known?.operations);
-  const report = known?.reports.find(({ name }) => name === inPlace(operation));
-  return [operation?.phase, report?.progress, report?.answer?.order].join();
-}
-
 export interface SharedStateOptions {
   readonly member: string;
   readonly record: Pick<EntitlementStore, 'follow'>;
@@ -102,7 +95,11 @@ export class SharedState {
   readonly #failedClaims = new Map<string, number>();
   /** The time at which this member first saw the current request to move the primary. */
   #moveSince: Milliseconds = 0;
-  /** The time at which this member first saw the current `stageOf` the running operation. */
+  /** The last report of the primary that restarts in place. It outlasts a restart of pgcm there. */
+  #restarting: MemberReport | undefined;
+  /** Changes with the phase of the running operation, and whenever a restart in place advances. */
+  #stage = '';
+  /** The time at which this member first saw `#stage`. */
   #phaseSince: Milliseconds = 0;
   #remembered: Promise<void> = Promise.resolve();
 
@@ -160,9 +157,9 @@ export class SharedState {
     const operation = running(this.#coordination?.operations);
     const primary = this.trusted?.primary ?? '';
     const report = this.report(primary);
-    if (inPlace(operation) === primary && report !== undefined) {
+    if (inPlace(operation) === primary) {
       // Behind a pause, a start that has failed is tried again with the last working settings.
-      const unpaused = report.problem === undefined ? RESTART_PATIENCE : 0;
+      const unpaused = this.#restarting?.problem === undefined ? RESTART_PATIENCE : 0;
       const patience = holdsClients(operation) ? RESTART_PAUSE : unpaused;
       return monotonic() - this.#phaseSince < patience ? primary : undefined;
     }
@@ -290,8 +287,8 @@ export class SharedState {
       record.follow((reading) => this.see(reading), signal),
       coordination.follow((found) => {
         if (found.moves[0]?.id !== this.#coordination?.moves[0]?.id) this.#moveSince = monotonic();
-        if (stageOf(found) !== stageOf(this.#coordination)) this.#phaseSince = monotonic();
         this.#coordination = found;
+        this.#noteStage(running(found.operations));
         this.waitingClients.see(found.moves[0]?.id);
         this.#notePromotions(found.reports);
         onChange();
@@ -316,6 +313,13 @@ export class SharedState {
       this.#remember(reading.record);
     }
     this.#options.onChange();
+  }
+
+  #noteStage(operation: Operation | undefined): void {
+    const name = inPlace(operation);
+    this.#restarting = name === undefined ? undefined : (this.report(name) ?? this.#restarting);
+    const stage = [operation?.phase, this.#restarting?.progress, this.#restarting?.answer?.order].join();
+    if (stage !== this.#stage) [this.#stage, this.#phaseSince] = [stage, monotonic()];
   }
 
   #notePromotions(reports: readonly MemberReport[]): void {

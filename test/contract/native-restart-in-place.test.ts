@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
-import { cpSync, existsSync, renameSync } from 'node:fs';
+import { cpSync, existsSync, readFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { eventually, stays } from '../support/eventually.js';
 import { closeClients } from './etcd-support.js';
 import type { NativeMember } from './native-member.js';
 import { operatedCluster, type OperatedCluster } from './native-operated.js';
@@ -47,6 +48,32 @@ describe('a restart of a cluster whose primary has what no standby has', () => {
     for (const expected of [/in place/, /postgres\.public\.carts/, /feed/]) assert.match(plan, expected);
     await keepsEverything(() => pgcm(0, 'restart'));
   });
+
+  for (const signal of ['SIGTERM', 'SIGKILL'] as const)
+    it(`keeps them if supervise gets a ${signal} during the shutdown`, async () => {
+      // The shutdown waits for this frozen session.
+      const client = primary.client().on('error', () => undefined);
+      await client.connect();
+      const { rows } = await client.query<{ pid: number }>('SELECT pg_backend_pid() AS pid');
+      const pid = rows[0]?.pid ?? assert.fail();
+      const { cluster } = operated;
+      await keepsEverything(async () => {
+        process.kill(pid, 'SIGSTOP');
+        const restarting = pgcm(0, 'restart', primary.name);
+        try {
+          const pidFile = join(primary.data, 'postmaster.pid');
+          await eventually(() => readFileSync(pidFile, 'utf8').includes('stopping'), { limit: 60_000 });
+          await primary.stop(signal);
+        } finally {
+          process.kill(pid, 'SIGCONT');
+        }
+        await eventually(() => primary.postmaster === 0);
+        await stays(async () => (await cluster.record())?.claim === undefined, 3_000).finally(() =>
+          primary.start(),
+        );
+        await restarting;
+      });
+    });
 
   it('keeps them while it lowers a limit on all members', async () => {
     await keepsEverything(() => pgcm(0, 'config', 'set', 'max_connections=50', '--restart'));

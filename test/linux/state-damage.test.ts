@@ -13,6 +13,7 @@ import { LastKnownFile } from '../../src/adapters/postgres/replication/last-know
 import { readSeenRecord, storeSeenRecord } from '../../src/adapters/postgres/replication/seen-record.js';
 import { PostgresServer } from '../../src/adapters/postgres/server.js';
 import { configFileInUse } from '../../src/adapters/postgres/settings/moved-file.js';
+import { shutdownNote } from '../../src/adapters/postgres/process/stopped-primary.js';
 import { ownSlots } from '../../src/adapters/postgres/slots/slots.js';
 import { HomeFile } from '../../src/daemons/identity/home.js';
 import { readReceivers } from '../../src/daemons/supervise/notifications.js';
@@ -83,6 +84,7 @@ const rows: Record<StateFile, Row> = {
   unfinished: { sound: 'copy\n', read: () => marks.unfinishedWork(options), assumed: 'unknown' },
   postmaster: { sound: `7 100 ${boot}`, read: () => marks.isRemembered(options, { pid: 7, started: '100' }) },
   'proven-run': { sound: `${boot}7 100`, read: () => ownWal(options).provenRun.read() },
+  shutdown: { sound: `${boot}3 512`, read: () => shutdownNote(options).read() },
   slots: { sound: 'pg02\npg03\npg04\n', read: () => ownSlots(options) },
   'moved-from': { sound: `${folder}/gone.conf`, read: () => Promise.resolve(configFileInUse(`${folder}/gone.conf`, folder)), assumed: '' },
   'layout.json': { sound: [['pg_wal', folder]], read: () => wantedLayout(options) },

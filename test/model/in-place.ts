@@ -6,9 +6,9 @@ import { explore, type Exploration, type Step } from './explorer.js';
  * may lose its stream, or take the primary for lost, at any step. A crash may also roll the primary's disk back.
  */
 export const inPlaceRules = {
-  own: 'only the process that has seen the clean shutdown starts PostgreSQL as the primary',
+  own: 'only a shutdown that pgcm has noted since the last boot lets PostgreSQL start as the primary',
   drop: 'a standby that lacks the last WAL leaves the record first',
-  fence: 'that write fails if a standby has claimed a promotion',
+  fence: 'that write removes an expired claim, so that its promotion fails',
   barrier: 'commits wait after the start, until the replication manager has read the record',
 } as const;
 
@@ -16,7 +16,7 @@ export type InPlaceRule = keyof typeof inPlaceRules;
 
 export interface InPlace {
   readonly run: 'primary' | 'stopped' | 'standby';
-  /** What the primary's pgcm has in memory. */
+  /** The note has `stopped`. Only the memory of pgcm has `fenced`. */
   readonly stage: 'none' | 'stopped' | 'fenced';
   readonly hasRestarted: boolean;
   readonly commitsWait: 'for the standby' | 'for nobody' | 'for ever';
@@ -24,7 +24,7 @@ export interface InPlace {
   readonly commit: 'none' | 'written' | 'seen';
   readonly primaryHasIt: boolean;
   readonly standbyHasIt: boolean;
-  readonly record: 'both' | 'alone' | 'claimed' | 'replaced';
+  readonly record: 'both' | 'alone' | 'claimed' | 'expired' | 'replaced';
   readonly hasUnloggedRows: boolean;
   readonly hasCrashed: boolean;
 }
@@ -45,9 +45,11 @@ function changes(
   const { run, stage, hasRestarted, commitsWait, commit, primaryHasIt, standbyHasIt, record } = state;
   const [runs, isStopped] = [run === 'primary', run === 'stopped'];
   const isOwn = record === 'both' || record === 'alone';
-  const mayResume = (stage !== 'none' || !has('own')) && (isOwn || (record === 'claimed' && !has('fence')));
-  const { action } = decide({ ...stopped, mayResume }, table);
+  const hasClaim = record === 'claimed' || record === 'expired';
+  const mayResume = (stage !== 'none' || !has('own')) && record !== 'replaced';
+  const { action } = decide({ ...stopped, mayResume, isClaimed: record === 'claimed' }, table);
   const lacks = has('drop') && primaryHasIt && !standbyHasIt;
+  const fenced = hasClaim && !has('fence') ? record : lacks || record === 'alone' ? 'alone' : 'both';
   const isAnswered = commitsWait === 'for nobody' || (commitsWait === 'for the standby' && standbyHasIt);
   const visible = primaryHasIt ? 'seen' : commit;
   const crash = { run: 'stopped', stage: 'none', hasCrashed: true } as const;
@@ -56,12 +58,14 @@ function changes(
     [runs && primaryHasIt && isOwn, 'the standby receives the commit', { standbyHasIt: true }, 'may'],
     [runs && primaryHasIt && isAnswered, 'the commit is acknowledged', { commit: 'seen' }, 'may'],
     [runs && !hasRestarted, 'pgcm shuts the primary down', { run: 'stopped', stage: 'stopped', hasRestarted: true }, 'may'],
-    [isStopped && stage !== 'fenced' && action === 'resume', 'pgcm writes the record', { stage: 'fenced', record: lacks && record === 'both' ? 'alone' : record }],
+    [isStopped && stage !== 'fenced' && action === 'resume', 'pgcm writes the record', { stage: 'fenced', record: fenced }],
     [isStopped && stage === 'fenced', 'PostgreSQL starts as the primary', { run: 'primary', stage: 'none', commit: visible, commitsWait: has('barrier') ? 'for ever' : 'for nobody' }],
     [isStopped && stage !== 'fenced' && action === 'start', 'PostgreSQL starts as a standby', { run: 'standby', stage: 'none', hasUnloggedRows: false }],
     [runs && isOwn, 'the replication manager lets commits go on', { commitsWait: record === 'both' ? 'for the standby' : 'for nobody' }],
     [record === 'both', 'the standby claims a promotion', { record: 'claimed' }, run === 'standby' ? undefined : 'may'],
-    [record === 'claimed', 'the standby is confirmed', { record: 'replaced' }],
+    [record === 'claimed', 'the claim expires', { record: 'expired' }, 'may'],
+    [hasClaim, 'the standby is confirmed', { record: 'replaced' }],
+    [stage === 'fenced', 'pgcm restarts', { stage: 'stopped' }, 'may'],
     [true, 'the host crashes', crash, 'may'],
     [record === 'both', 'the host returns to a snapshot', { ...crash, primaryHasIt: false }, 'may'],
   ] as readonly Change[]; // oxfmt-ignore
@@ -72,7 +76,7 @@ function broken(state: InPlace): string | undefined {
   if (commit === 'seen' && record !== 'alone' && !standbyHasIt)
     return 'an entitled standby lacks a commit that a client has seen';
   if (run === 'primary' && standbyHasIt && !primaryHasIt) return 'one timeline has two histories';
-  const isUndisturbed = !hasCrashed && (record === 'both' || record === 'alone');
+  const isUndisturbed = !hasCrashed && record !== 'replaced';
   return isUndisturbed && !hasUnloggedRows ? 'unlogged tables are emptied without a fault' : undefined;
 }
 

@@ -39,6 +39,7 @@ const absences: Record<DecisionName, Absence> = {
   'ordered-rebuild': ordered,
   'ordered-restart': ordered,
   'ordered-restart-alone': ordered,
+  'resume-later': 'in-place.ts covers it',
   resume: 'in-place.ts covers it',
   halting: ordered,
   halted: ordered,

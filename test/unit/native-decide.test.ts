@@ -83,6 +83,10 @@ describe("a member's next action", () => {
       'resume',
       all([{}, { record: 'unreadable' }], { local: 'stopped', mayResume: true }),
     ],
+    'nor does it start while a standby is being promoted': [
+      'wait',
+      [{ local: 'stopped', mayResume: true, isClaimed: true }],
+    ],
     'a member of no cluster does not start': ['wait', [{ local: 'stopped', record: 'missing' }]],
     'a frozen postmaster is stopped': ['stop', all([...running, primary, lost], { isFrozen: true })],
     'the processes of a dead postmaster are stopped': [

@@ -105,7 +105,10 @@ function member(options: object = {}) {
     start: (from?: Upstream) => step(`start ${from?.name ?? 'alone'}`),
     stop: (mode: string) => step(`stop ${mode}`),
     checkpoint: () => step('checkpoint'),
-    stoppedPrimary: { cleanShutdown: () => Promise.resolve(undefined) },
+    stoppedPrimary: {
+      note: { read: () => Promise.resolve(undefined), write: () => Promise.resolve() },
+      lastCheckpoint: () => Promise.resolve(undefined),
+    },
     follow: ({ name }: Upstream) => step(`follow ${name}`),
     rewind: ({ name }: Upstream) => step(`rewind ${name}`),
     copy: ({ name }: Upstream, ...[, , , discards]: unknown[]) =>

@@ -759,6 +759,16 @@ describe('the replication manager', () => {
         assert.equal(primary.names, '');
       });
 
+    it('gives its entitled standby some time to connect after a restart in place', async () => {
+      store.put({ ...confirmed, entitled: new Map([...confirmed.entitled, ['pg02', 0x1000n]]) });
+      primary.set(barrierAround([]));
+      manage({}, { standbyHosts: { silence: 500, isSilent } });
+      await delay(2_300);
+      assert.equal(primary.names, listOf(['pg02']));
+      await delay(700);
+      assert.equal(primary.names, '');
+    });
+
     it('goes on at once if its last standby closes the stream', async () => {
       await begin();
       primary.goes('pg02');

@@ -6,9 +6,12 @@ import { PgcmError } from '../../src/domain/errors.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { ofRestart } from '../../src/domain/problems/operations/restart.js';
 import { foreign, type Problem } from '../../src/domain/problems/problem.js';
-import type { Entitlement } from '../../src/domain/replication/entitlement.js';
+import { CLAIM_LIFETIME, type Entitlement } from '../../src/domain/replication/entitlement.js';
+import { withClaim } from '../../src/domain/replication/known-past.js';
 import type { TimelineSwitch } from '../../src/domain/replication/wal-position.js';
-import { RestartInPlace, type RestartInPlaceOptions } from '../../src/member/act/restart-in-place.js';
+import type { Upstream } from '../../src/domain/server.js';
+import { RestartInPlace } from '../../src/member/act/restart-in-place.js';
+import { SharedState, type SharedStateOptions } from '../../src/member/shared.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
 import { SimulatedCluster } from '../fakes/operated-cluster.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -23,34 +26,54 @@ describe('a primary that has stopped for a restart in place', () => {
     entitled: new Map(['a', 'b', 'c'].map((name) => [name, 0x100n])),
   };
 
-  async function stopped(shutdown: TimelineSwitch | undefined) {
+  async function stopped(shutdown: TimelineSwitch | undefined, isDiskFull = false) {
     const store = new FakeEntitlements();
     store.put(record);
     const world = {
       shutdown,
+      note: undefined as TimelineSwitch | undefined,
       received: { b: 0x280n, c: 0x280n } as Record<string, bigint | 'silent' | undefined>,
       /** The entitled members at each start. */
       starts: [] as string[],
+      failure: undefined as Error | undefined,
     };
     const stored = () => (store.reading.kind === 'record' ? store.reading.record : assert.fail());
-    const restart = new RestartInPlace({
-      ...{ member: 'a', store, onWritten: () => undefined },
-      shared: { trusted: record, upstream: (name: string) => ({ name }) },
-      postgres: {
-        cleanShutdown: () => Promise.resolve(world.shutdown),
-        receivedBy: async ({ name }: { name: string }, signal: AbortSignal) =>
-          world.received[name] === 'silent' ? setTimeout(60_000, 0x280n, { signal }) : world.received[name],
-        start: () => Promise.resolve(world.starts.push([...stored().entitled.keys()].join())),
-      },
-    } as unknown as RestartInPlaceOptions);
-    await restart.noteShutdown(never);
-    return { restart, store, world, stored };
+    /** A pgcm process that has not heard from etcd yet. */
+    const begin = () => {
+      const memory = { write: () => Promise.resolve() };
+      const shared = new SharedState({ memory, onChange: () => undefined } as unknown as SharedStateOptions);
+      shared.upstream = (name) => ({ name }) as Upstream;
+      const restart = new RestartInPlace({
+        ...{ member: 'a', store, shared, onWritten: shared.see.bind(shared) },
+        postgres: {
+          note: {
+            read: () => Promise.resolve(world.note),
+            write: (note) =>
+              isDiskFull ? Promise.reject(new Error()) : Promise.resolve(void (world.note = note)),
+          },
+          lastCheckpoint: () => Promise.resolve({ timeline: 3, position: 0x1c0n }),
+          cleanShutdown: () => Promise.resolve(world.shutdown),
+          receivedBy: async ({ name }, _timeline, signal) =>
+            world.received[name] === 'silent' ? setTimeout(60_000, 0x280n, { signal }) : world.received[name],
+          start: () =>
+            world.failure
+              ? Promise.reject(world.failure)
+              : Promise.resolve(void world.starts.push([...stored().entitled.keys()].join())),
+        },
+      });
+      return { restart, shared, isPossible: () => restart.mayResume('stopped') };
+    };
+    const first = begin();
+    first.shared.see(store.reading);
+    await first.restart.mayResume('primary');
+    await first.restart.expectShutdown(never);
+    return { ...first, begin, store, world, stored };
   }
   const clean = { timeline: 3, position: 0x200n };
 
   it('writes the record, and then starts with the standbys that have all its WAL', async () => {
-    const { restart, world, stored } = await stopped(clean);
-    assert.ok(restart.isPossible);
+    const { restart, world, stored, isPossible } = await stopped(clean);
+    assert.ok(await isPossible());
     await restart.resume(never);
     assert.deepEqual([world.starts, stored().counter], [['a,b,c'], 10]);
   });
@@ -73,32 +96,68 @@ describe('a primary that has stopped for a restart in place', () => {
       assert.deepEqual(world.starts, ['a,c']);
     });
 
-  it('must start as a standby after an unclean shutdown, or one on another timeline', async () => {
-    for (const shutdown of [undefined, { ...clean, timeline: 2 }])
-      assert.equal((await stopped(shutdown)).restart.isPossible, false);
-  });
-
-  it('does not start data that has changed since the shutdown', async () => {
-    const { restart, world } = await stopped(clean);
-    world.shutdown = { ...clean, position: 0x180n };
-    await restart.resume(never);
-    assert.deepEqual([world.starts, restart.isPossible], [[], false]);
-  });
-
-  it('yields to a promotion that its watch has not shown yet', async () => {
-    for (const change of [{ claim: { member: 'b', timeline: 4 } }, { primary: 'b', timeline: 4 }]) {
-      const { restart, world, store, stored } = await stopped(clean);
-      store.put({ ...record, ...change });
+  it('must start as a standby after an unclean shutdown, one on another timeline, or an older one', async () => {
+    for (const shutdown of [undefined, { ...clean, timeline: 2 }, { ...clean, position: 0x180n }]) {
+      const { restart, world, isPossible } = await stopped(shutdown);
       await restart.resume(never);
-      assert.deepEqual([world.starts, restart.isPossible, stored().counter], [[], false, 9]);
+      assert.deepEqual([world.starts, await isPossible()], [[], false]);
     }
   });
 
+  it('is started by the next pgcm process, also before that has heard from etcd, and only once', async () => {
+    const { begin, world } = await stopped(clean);
+    const { restart, isPossible } = begin();
+    await restart.mayResume('stopping');
+    assert.ok(await isPossible());
+    await restart.resume(never);
+    assert.deepEqual([world.starts, await begin().isPossible()], [['a,b,c'], false]);
+  });
+
+  it('is not expected back once it was seen running', async () => {
+    const { begin } = await stopped(clean);
+    await begin().restart.mayResume('primary');
+    assert.equal(await begin().isPossible(), false);
+  });
+
+  it('needs no room on the disk for its note', async () => {
+    const { restart, world } = await stopped(clean, true);
+    await restart.resume(never);
+    assert.deepEqual(world.starts, ['a,b,c']);
+  });
+
+  it('yields to a promotion that its watch has not shown yet', async () => {
+    const { restart, world, store, stored, isPossible } = await stopped(clean);
+    store.put({ ...record, primary: 'b', timeline: 4 });
+    await restart.resume(never);
+    assert.deepEqual([world.starts, await isPossible(), stored().counter], [[], false, 9]);
+  });
+
+  it('waits for a claim, and removes it once it has expired', async () => {
+    const { restart, world, store, stored, isPossible } = await stopped(clean);
+    store.put(withClaim(record, 'b'));
+    await restart.resume(never);
+    assert.deepEqual([world.starts, await isPossible(), stored().counter], [[], true, 10]);
+    await setTimeout(CLAIM_LIFETIME + 1);
+    await restart.resume(never);
+    assert.deepEqual([world.starts, stored().claim], [['a,b,c'], undefined]);
+  });
+
+  it('tries again after a failed start, but then leaves even an expired claim alone', async () => {
+    const { restart, shared, world, store, isPossible } = await stopped(clean);
+    world.failure = new PgcmError('refused', 'the port is in use');
+    await assert.rejects(restart.resume(never));
+    assert.ok(await isPossible());
+    store.put(withClaim(store.record, 'b'));
+    shared.see(store.reading);
+    await setTimeout(CLAIM_LIFETIME + 1);
+    assert.equal(await isPossible(), false);
+  });
+
   it('stays stopped while etcd takes no write, and may still start afterwards', async () => {
-    const { restart, world, store } = await stopped(clean);
+    const { restart, world, store, isPossible } = await stopped(clean);
     store.write = () => Promise.reject(new PgcmError('unavailable', 'no leader'));
     await assert.rejects(restart.resume(never), { code: 'unavailable' });
-    assert.deepEqual([world.starts, restart.isPossible], [[], true]);
+    assert.deepEqual([world.starts, await isPossible()], [[], true]);
   });
 });
 

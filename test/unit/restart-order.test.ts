@@ -18,7 +18,7 @@ import { failedLogins } from '../../src/domain/problems/members/reports.js';
 import { UNCODED, type Problem } from '../../src/domain/problems/problem.js';
 import { memberReport as reportOf } from '../fakes/checkup.js';
 
-useVirtualTime();
+useVirtualTime({ limit: 70_000 });
 
 const members = ['a', 'b', 'c'];
 
@@ -168,6 +168,10 @@ describe('a restart while the primary admits nobody', () => {
 
     operations[0] = operationOf('restart', { phase: 'in-place', from: 'a' });
     assert.equal(returning({ progress: 'last', problem: 'it does not start' }), 'a');
+    await setTimeout(20_000);
+    assert.equal(returning(), 'a');
+    await setTimeout(11_000);
+    assert.equal(shared.returning, undefined);
   });
 
   it('goes on after a failover that has come first', () => {

@@ -38,7 +38,7 @@ export interface ControlLoopOptions extends DataRepairOptions {
   readonly settings: Pick<SettingsKeeper, 'keep' | 'end'>;
   readonly promotion: PromotionOptions;
   readonly handover?: Pick<Handover, 'due' | 'shutDown'> | undefined;
-  readonly inPlace?: Pick<RestartInPlace, 'noteShutdown' | 'forget' | 'isPossible' | 'resume'> | undefined;
+  readonly inPlace?: Pick<RestartInPlace, 'expectShutdown' | 'mayResume' | 'resume'> | undefined;
   readonly readers?: Pick<ReaderDrain, 'delaysStop'> | undefined;
   readonly upgrading?: Pick<Upgrading, 'keep' | 'settle'> | undefined;
 }
@@ -234,8 +234,7 @@ export class ControlLoop implements Service {
       return { view: { ...last, isHandingOver: true }, local: this.#local };
     }
     const { view, local } = await observer.look(signal);
-    if (view.local !== 'stopped') inPlace?.forget();
-    this.#view = inPlace?.isPossible === true ? { ...view, mayResume: true } : view;
+    this.#view = (await inPlace?.mayResume(view.local)) === true ? { ...view, mayResume: true } : view;
     return { view: this.#view, local };
   }
 
@@ -337,6 +336,8 @@ export class ControlLoop implements Service {
         return;
       }
       case 'resume':
+        // An earlier pgcm process has begun the shutdown.
+        if (view.order === 'restart-primary') await orders?.obey(() => Promise.resolve(), signal);
         await orders?.beforeStart(view);
         await withHeartbeat(this.#options.onIteration, inPlace?.resume(signal));
         return;
@@ -352,13 +353,15 @@ export class ControlLoop implements Service {
         // The next iteration starts PostgreSQL.
         if (view.order === 'restart' || view.order === 'restart-primary') {
           const stop = async (on: AbortSignal): Promise<void> => {
-            // Without this checkpoint, the shutdown only takes longer.
-            if (local.state === 'primary') await server.checkpoint(on).catch(() => on.throwIfAborted());
+            if (local.state === 'primary') {
+              // Without this checkpoint, the shutdown only takes longer.
+              await server.checkpoint(on).catch(() => on.throwIfAborted());
+              await inPlace?.expectShutdown(on);
+            }
             await server.stop('fast', signal);
             // Together with the old state, the answer would say that the restart is over, and a standby would take over.
             this.#local = onlyState('stopped');
             this.#publish(this.#local, 'PostgreSQL has stopped for its restart');
-            if (local.state === 'primary') await inPlace?.noteShutdown(signal);
           };
           await orders?.obey(stop, signal);
         } else await server.stop('fast', signal);

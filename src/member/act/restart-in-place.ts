@@ -2,7 +2,6 @@ import { PgcmError } from '../../domain/errors.js';
 import {
   requireRecord,
   withEntitled,
-  type Entitlement,
   type EntitlementReading,
   type EntitlementStore,
 } from '../../domain/replication/entitlement.js';
@@ -12,12 +11,13 @@ import type { StoppedPrimary } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { withTimeout } from '../../util/time/deadline.js';
 import { until } from '../../util/time/until.js';
+import type { View } from '../decide/decide.js';
 import type { SharedState } from '../shared.js';
 import { attempt } from './leave-record.js';
 
 export interface RestartInPlaceOptions {
   readonly member: string;
-  readonly shared: Pick<SharedState, 'trusted' | 'upstream'>;
+  readonly shared: Pick<SharedState, 'record' | 'trusted' | 'isClaimed' | 'see' | 'upstream'>;
   readonly postgres: StoppedPrimary;
   readonly store: Pick<EntitlementStore, 'read' | 'write'>;
   readonly onWritten: (reading: EntitlementReading) => void;
@@ -29,71 +29,79 @@ const ANSWER_LIMIT: Milliseconds = 2_000;
 /** Covers an election in etcd. */
 const WRITE = { every: 200, limit: 10_000 } satisfies Record<string, Milliseconds>;
 
+const IN_RESTART: readonly View['local'][] = ['stopping', 'remains', 'stopped', 'starting'];
+
 /**
  * Starts a primary again on its timeline, after an ordered restart. The usual way through a standby and a promotion
  * would empty the unlogged tables. test/model/in-place.ts checks these steps.
  */
 export class RestartInPlace {
   readonly #options: RestartInPlaceOptions;
-  /**
-   * The shutdown checkpoint. It is kept only in memory: after a crash, the disk may have been rolled back, and would then
-   * give the timeline a second history.
-   */
-  #shutdown: TimelineSwitch | undefined;
+  /** See `StoppedPrimary.note`. With a full disk, only this process knows it. */
+  #before: TimelineSwitch | undefined;
+  #isRecalled = false;
+  #hasFailed = false;
 
   constructor(options: RestartInPlaceOptions) {
     this.#options = options;
   }
 
-  /** Call this after the primary has been stopped. */
-  async noteShutdown(signal: AbortSignal): Promise<void> {
-    this.#shutdown = await this.#options.postgres.cleanShutdown(signal);
+  /** Call this before the primary is stopped, because pgcm may not outlive the shutdown. */
+  async expectShutdown(signal: AbortSignal): Promise<void> {
+    await this.#note(await this.#options.postgres.lastCheckpoint(signal));
   }
 
-  /** Call this when PostgreSQL runs, or is about to be started in another way. */
-  forget(): void {
-    this.#shutdown = undefined;
+  /** Call this at each look. @returns whether a stopped PostgreSQL must not start as a standby */
+  async mayResume(local: View['local']): Promise<boolean> {
+    if (!this.#isRecalled) this.#before = await this.#options.postgres.note.read();
+    this.#isRecalled = true;
+    if (!IN_RESTART.includes(local)) await this.#forget();
+    return this.#before !== undefined && (this.#options.shared.record === undefined || this.#isStillPrimary);
   }
 
-  get isPossible(): boolean {
-    return this.#isStillPrimary(this.#options.shared.trusted);
-  }
-
-  /** Starts nothing if that has become impossible. PostgreSQL then starts as a standby. */
+  /** Starts nothing if that has become impossible, or while a standby has a valid claim. */
   async resume(signal: AbortSignal): Promise<void> {
     const { postgres } = this.#options;
-    const found = await postgres.cleanShutdown(signal);
-    if (found === undefined || found.position !== this.#shutdown?.position) {
-      this.forget();
-      return;
-    }
+    const [found, before] = [await postgres.cleanShutdown(signal), this.#before];
+    if (found === undefined || found.timeline !== before?.timeline || found.position <= before.position)
+      return this.#forget();
     const polling = { what: 'writing the record', ...WRITE };
-    if (!(await until(() => this.#fence(found.position, signal), polling, signal))) {
+    if (!(await until(() => this.#fence(found, signal), polling, signal))) {
       const text = `PostgreSQL of ${this.#options.member} was not started again, because etcd accepts no write`;
       throw new PgcmError('unavailable', `${text}. See: pgcm status`);
     }
-    if (this.isPossible) await postgres.start(signal);
+    if (!this.#isStillPrimary || this.#options.shared.trusted?.claim !== undefined) return;
+    this.#hasFailed = true;
+    await postgres.start(signal);
+    await this.#forget();
+  }
+
+  async #forget(): Promise<void> {
+    if (this.#before !== undefined) await this.#note(undefined);
+  }
+
+  async #note(before: TimelineSwitch | undefined): Promise<void> {
+    [this.#before, this.#hasFailed] = [before, false];
+    await this.#options.postgres.note.write(before).catch(() => undefined);
   }
 
   /**
    * A start makes commits visible that have waited for a standby in vain. So the standbys that lack WAL leave the record
-   * first. The write also fails any earlier one that is still on its way.
+   * first. The write also fails any earlier one that is still on its way, and the promotion of an expired claim.
    * @returns false if it has to be repeated
    */
-  async #fence(checkpoint: bigint, signal: AbortSignal): Promise<boolean> {
-    const { member, store, onWritten } = this.#options;
+  async #fence(shutdown: TimelineSwitch, signal: AbortSignal): Promise<boolean> {
+    const { member, shared, store, onWritten } = this.#options;
     const reading = await attempt(() => store.read(signal));
     if (reading === undefined) return false;
+    shared.see(reading);
+    if (!this.#isStillPrimary || shared.isClaimed) return true;
     const { record, revision } = requireRecord(reading);
-    if (!this.#isStillPrimary(record)) {
-      this.forget();
-      return true;
-    }
     // A donor offers no WAL beyond a shutdown checkpoint. So a member that falls back behind it must not be promoted.
-    const entitled = new Map(record.entitled.keys().map((name) => [name, checkpoint]));
+    const entitled = new Map(record.entitled.keys().map((name) => [name, shutdown.position]));
     await Promise.all(
       standbysOf(record, member).map(async (name) => {
-        if (!(await this.#hasWal(name, checkpoint, signal))) entitled.delete(name);
+        if (!(await this.#hasWal(name, shutdown, signal))) entitled.delete(name);
       }),
     );
     const next = withEntitled(record, entitled);
@@ -103,19 +111,22 @@ export class RestartInPlace {
     return true;
   }
 
-  async #hasWal(standby: string, position: bigint, signal: AbortSignal): Promise<boolean> {
+  async #hasWal(
+    standby: string,
+    { timeline, position }: TimelineSwitch,
+    signal: AbortSignal,
+  ): Promise<boolean> {
     const { shared, postgres } = this.#options;
     const upstream = shared.upstream(standby);
-    const asking = upstream && postgres.receivedBy(upstream, withTimeout(signal, ANSWER_LIMIT));
+    const asking = upstream && postgres.receivedBy(upstream, timeline, withTimeout(signal, ANSWER_LIMIT));
     const received = await asking?.catch(() => signal.throwIfAborted());
     return received !== undefined && received >= position;
   }
 
-  #isStillPrimary(record: Entitlement | undefined): boolean {
-    return (
-      record?.primary === this.#options.member &&
-      record.timeline === this.#shutdown?.timeline &&
-      record.claim === undefined
-    );
+  /** A primary that does not start yields to any claim. Its write could remove the only standby that can take over. */
+  get #isStillPrimary(): boolean {
+    const { member, shared } = this.#options;
+    const { primary, timeline, claim } = shared.trusted ?? {};
+    return primary === member && timeline === this.#before?.timeline && !(this.#hasFailed && claim);
   }
 }

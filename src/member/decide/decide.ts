@@ -108,7 +108,7 @@ export interface View {
   readonly upgrade?: 'converting' | 'ended' | 'reserve' | undefined;
   /** This member sorts text otherwise than the last primary, and no administrator has accepted that. */
   readonly sortsOtherwise?: boolean;
-  /** This process has shut the primary down cleanly for a restart, and no other member has claimed its role since. */
+  /** pgcm has shut this primary down for a restart since the last boot, and no other member has replaced it. */
   readonly mayResume?: boolean;
   /** What an operation wants from this member. */
   readonly order?: Order['kind'] | undefined;
@@ -234,6 +234,12 @@ export const decisions = [
     when: { order: 'rebuild', record: 'good', primary: 'works', local: ['stopped', 'empty', 'unfinished'] },
     action: 'rebuild',
     why: 'an administrator has ordered a new base backup',
+  },
+  {
+    name: 'resume-later',
+    when: { local: 'stopped', mayResume: true, isClaimed: true },
+    action: 'wait',
+    why: 'a member is being promoted. If that fails, this primary restarts in place',
   },
   {
     name: 'resume',

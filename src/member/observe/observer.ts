@@ -194,7 +194,7 @@ export class Observer {
         this.stream.follows?.name === record?.primary && { followsReplaced: true }),
       // If the target has not managed to replace a primary that has shut down, it loses its head start over the others.
       isRequested: shared.requested !== undefined && (shared.isMoveYoung || primary === 'works'),
-      isReserved: shared.isMoveYoung || (shared.returning ?? member) !== member,
+      isReserved: shared.isMoveYoung || this.#awaitsReturn,
       ...(upgrade && { upgrade }),
       ...(barred !== undefined && { sortsOtherwise: true }),
       isHandingOver: this.#options.isHandingOver?.() === true,
@@ -213,6 +213,13 @@ export class Observer {
       view,
       local: { ...local, advice, unfit: barred ?? unfit, ...code, ...sorts, ...hang, ...wal.local },
     };
+  }
+
+  /** Without a report, the primary's pgcm may only be restarting, unless its host is silent. */
+  get #awaitsReturn(): boolean {
+    const { shared, member, host } = this.#options;
+    const { returning = member } = shared;
+    return returning !== member && (shared.report(returning) !== undefined || host.state !== 'silent');
   }
 
   #isDonor({ host, port }: StreamSource): boolean {

@@ -114,6 +114,7 @@ export class EntitlementUpdater {
   readonly #unfit = new UnfitStandbys();
   /** When the last iteration began, if it had nothing to change. Otherwise its own work may have taken long. */
   #steadyAt: Milliseconds = Infinity;
+  #isFirstLook = true;
 
   constructor(session: ReplicationSession, options: EntitlementUpdaterOptions) {
     this.#session = session;
@@ -132,7 +133,10 @@ export class EntitlementUpdater {
     this.#steadyAt = Infinity;
     this.#options.replies?.see(look, now);
     const ended = await this.#endSilent(look, signal);
-    const { self, matched } = this.#options;
+    const { self, matched, hosts } = this.#options;
+    if (this.#isFirstLook && look.names === barrierAround([]))
+      hosts?.noteStart(standbysOf(own.record, self), now);
+    this.#isFirstLook = false;
     if (look.names === namesFor(new Set(standbysOf(own.record, self)), this.#isStrict))
       matched.revision = own.revision;
     if (this.#plan(own, look).kind === 'keep') {

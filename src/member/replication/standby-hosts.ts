@@ -86,6 +86,11 @@ export class StandbyHosts {
     for (const name of this.#synchronous) this.#noteReturn(name, now);
   }
 
+  /** Call this if PostgreSQL has just started. Its entitled standbys have yet to connect. */
+  noteStart(names: readonly string[], now: Milliseconds): void {
+    for (const name of names) this.#expect(name, now + RETURN_TIME);
+  }
+
   /** Whether the host has stopped answering, while a long `silence-timeout` has not passed yet. */
   isQuiet(name: string): boolean {
     return [...this.#overdue.values()].some((one) => one.name === name && this.#isQuiet(one));

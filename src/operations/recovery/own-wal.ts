@@ -1,4 +1,3 @@
-import { readFile, writeFile } from 'node:fs/promises';
 import { keptCommits } from '../../adapters/etcd/stores/cluster/recovery-records.js';
 import { removeDurably, replaceDurably } from '../../adapters/postgres/files.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
@@ -14,8 +13,8 @@ import { WalFiles } from './wal-files.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 import { hasUnarchivedWal, wasPrimary } from '../../adapters/postgres/archive/left-wal.js';
 import { compareLastBytes } from '../../adapters/postgres/data/compare.js';
-import { isEarlierData } from '../../adapters/postgres/data/state-files.js';
-import { asText, readState } from '../../util/files/state-reader.js';
+import { isEarlierData, untilBoot } from '../../adapters/postgres/data/state-files.js';
+import { readState } from '../../util/files/state-reader.js';
 import { forkOf, haveSamePast, lineageOf, passedAt } from '../../domain/replication/ancestry.js';
 import { LocalWal } from '../../adapters/postgres/wal/local-wal.js';
 import { labelledStart } from '../../adapters/postgres/wal/needed-wal.js';
@@ -69,7 +68,7 @@ export function ownWal(options: ServerOptions): MemberWal {
     },
     flushedOn: (primary, timeline, signal) => readFlushed(options, primary, timeline, signal),
     commitsMissingOn: (...args) => commitsMissingOn(options, ...args),
-    provenRun: provenRunFile(options.stateDirectory),
+    provenRun: untilBoot(options.stateDirectory, 'proven-run'),
     hasRestoreCommand: async (signal) => Boolean(await configuredValue(options, 'restore_command', signal)),
     earlierData: {
       isMarked: () => isEarlierData(options),
@@ -158,20 +157,6 @@ async function findForeignWal(
   if (hasUnarchived || (await wasPrimary(options.dataDirectory, control))) return 'likely';
   // A start as a standby erases the traces of a run as a primary. Only a base backup that has never run is beyond doubt.
   return (await labelledStart(options.dataDirectory)) === undefined ? 'unknown' : 'none';
-}
-
-/** The file need not be durable, because it is void after a boot. */
-function provenRunFile(stateDirectory: string): MemberWal['provenRun'] {
-  const file = statePath(stateDirectory, 'proven-run');
-  const boot = (): Promise<string> => readFile('/proc/sys/kernel/random/boot_id', 'utf8');
-  return {
-    async read() {
-      const run = asText(/^[\da-f-]{36}\n[ -~]+$/, 'a boot and a postmaster');
-      const [text, prefix] = [await readState(file, 'proven-run', run), await boot()];
-      return text?.startsWith(prefix) === true ? text.slice(prefix.length) : undefined;
-    },
-    write: async (run) => writeFile(file, (await boot()) + run, { mode: 0o600 }),
-  };
 }
 
 export function keptCommitsFile({

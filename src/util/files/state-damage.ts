@@ -27,6 +27,7 @@ export const damageMeanings = {
   unfinished: { assumed: 'The data must not be started, and is checked for commits before it is replaced.' },
   postmaster: { absent: 'A running PostgreSQL counts as started by somebody else.' },
   'proven-run': { absent: 'The member proves again that it has all its WAL.' },
+  shutdown: { absent: 'A stopped primary starts as a standby, which empties its unlogged tables.' },
   slots: { absent: 'pgcm lists the slots of the present members again, and drops no other.' },
   'moved-from': { assumed: 'If the configured postgresql.conf is missing, an upgrade has moved it into the data directory.' },
   'layout.json': { absent: 'New data gets the directories in disks.json.' },

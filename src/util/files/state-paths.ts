@@ -16,6 +16,7 @@ export type StateEntry =
   | 'programs' // copies of the programs and libraries with which PostgreSQL was started
   | 'postmaster' // the postmaster that pgcm has started
   | 'proven-run' // the postmaster that is known to have all WAL that this member has confirmed
+  | 'shutdown' // the last checkpoint of a primary that pgcm has stopped for a restart in place
   | 'slots' // the replication slots that pgcm has created
   | 'configuration' // a copy of this member's configuration files, while its data is replaced
   | 'logs' // the logs from the data directory during a rewind, if they cannot wait beside it

@@ -18,6 +18,7 @@ import type {
 import type { Configurator } from '../../../src/domain/operations/spec.js';
 import type { KeptCommits } from '../../../src/domain/replication/lost-wal.js';
 import { barrierAround } from '../../../src/domain/replication/synchronous-names.js';
+import type { TimelineSwitch } from '../../../src/domain/replication/wal-position.js';
 import { abortError, sleep, untilAborted } from '../../../src/util/time/deadline.js';
 import { until } from '../../../src/util/time/until.js';
 import { Process, type Host, type World } from '../world/world.js';
@@ -37,6 +38,7 @@ export class Installation {
   data: Data | undefined;
   starts = 0;
   provenRun: string | undefined;
+  note: { readonly boots: number; readonly checkpoint: TimelineSwitch | undefined } | undefined;
   kept: KeptCommits | undefined;
   #postmaster: Postmaster | undefined;
   /** pgcm's state files. */
@@ -76,15 +78,29 @@ export class FakeServer implements Server, OldPrimary {
   };
   readonly oldPrimary: OldPrimary = this;
   readonly stoppedPrimary: StoppedPrimary = {
+    note: {
+      read: () => {
+        const { note, host } = this.#own;
+        return Promise.resolve(note?.boots === host.boots ? note.checkpoint : undefined);
+      },
+      write: (checkpoint) =>
+        Promise.resolve(void (this.#own.note = { boots: this.#own.host.boots, checkpoint })),
+    },
+    lastCheckpoint: async (signal) => {
+      await this.#spend(1, 10, signal);
+      const { timeline = 0, end = 1 } = this.#own.data?.last ?? {};
+      return { timeline, position: positionOf(end - 1) };
+    },
     cleanShutdown: async (signal) => {
       await this.#spend(1, 10, signal);
       const { shutdown } = this.#own.data ?? {};
       return shutdown && { timeline: shutdown.timeline, position: positionOf(shutdown.end - 1) };
     },
-    receivedBy: ({ address }, signal) =>
+    receivedBy: ({ address }, timeline, signal) =>
       askOnce(
         { ...this.#login, address },
-        ({ inRecovery, data }) => (inRecovery ? positionOf(data.last.end) : undefined),
+        ({ inRecovery, data }) =>
+          inRecovery && data.last.timeline <= timeline ? positionOf(data.last.end) : undefined,
         signal,
       ),
     start: (signal) => this.#start(undefined, false, signal),

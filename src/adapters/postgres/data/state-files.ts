@@ -1,14 +1,15 @@
-import { readFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import type { LostData } from '../../../domain/server.js';
+import { removeFile } from '../../../util/files/folders.js';
 import { readGuarded } from '../../../util/files/guarded-paths.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { makeFolder, removeDurably, replaceDurably } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import type { DataProcess } from '../process/processes.js';
 import { statePath, type StateEntry } from '../../../util/files/state-paths.js';
-import { readState, type StateReading } from '../../../util/files/state-reader.js';
+import { asText, readState, type StateReading } from '../../../util/files/state-reader.js';
 import { readSeenRecord } from '../replication/seen-record.js';
 
 type Place = Pick<ServerOptions, 'stateDirectory'>;
@@ -129,13 +130,31 @@ export async function lostData({
   return { systemIdentifier, advice };
 }
 
+/** A file that is void after a boot, so it need not be durable. */
+export function untilBoot(
+  stateDirectory: string,
+  name: 'proven-run' | 'shutdown',
+): { read(): Promise<string | undefined>; write(text: string | undefined): Promise<void> } {
+  const file = statePath(stateDirectory, name);
+  return {
+    async read() {
+      const text = await readState(file, name, asText(/^[\da-f-]{36}\n[ -~]+$/, 'a boot and a line'));
+      const boot = await bootId();
+      return text?.startsWith(boot) === true ? text.slice(boot.length) : undefined;
+    },
+    write: async (text) =>
+      text === undefined ? removeFile(file) : writeFile(file, (await bootId()) + text, { mode: 0o600 }),
+  };
+}
+
+const bootId = (): Promise<string> => readFile('/proc/sys/kernel/random/boot_id', 'utf8');
+
 /**
  * Identifies a process by its PID, its start time and the kernel's boot ID. Start times are relative to boot, so
  * without the boot ID a different process could match after a reboot.
  */
 async function identityOf({ pid, started }: DataProcess): Promise<string> {
-  const boot = await readFile('/proc/sys/kernel/random/boot_id', 'utf8');
-  return `${pid} ${started} ${boot.trim()}`;
+  return `${pid} ${started} ${(await bootId()).trim()}`;
 }
 
 async function write({ stateDirectory }: Place, name: StateEntry, text: string): Promise<void> {

@@ -1,5 +1,7 @@
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { open, readFile, stat, statfs } from 'node:fs/promises';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { env, geteuid } from 'node:process';
 import { isDeepStrictEqual } from 'node:util';
@@ -36,6 +38,8 @@ import { rememberPostmaster } from '../data/state-files.js';
 import { resetPriority } from '../../../util/service-children.js';
 import { statusIn } from './process-table.js';
 import { removeStalePidFile } from './pid-file.js';
+import { stop } from './stop.js';
+import { itemsOf } from '../checkup/next-start.js';
 
 /**
  * How long `start` waits for PostgreSQL to accept connections. If recovery takes longer, `start` returns without an
@@ -102,13 +106,26 @@ export async function startForPromotion(
 export async function startAsPrimary(options: ServerOptions, log: Log, signal: AbortSignal): Promise<void> {
   const how = await prepareLaunch(options, log, signal);
   const settings = await startSettings(options, undefined, signal);
+  await requireFreePort(options, signal);
   await makeStandby(options, undefined);
   const file = join(options.dataDirectory, 'standby.signal');
   await removeFile(file);
   try {
     await run(options, how, settings, signal, PRIMARY_STARTUP_LIMIT);
   } finally {
-    await replaceDurably(file, '');
+    // PostgreSQL may not have looked for the file yet. The next pgcm process puts it back.
+    if (!signal.aborted) await replaceDurably(file, '');
+  }
+}
+
+/** A primary writes WAL before pgcm sees that it lacks an address. No standby could get that WAL, and take over. */
+async function requireFreePort(options: ServerOptions, signal: AbortSignal): Promise<void> {
+  for (const address of itemsOf((await configuredValue(options, 'listen_addresses', signal)) ?? '')) {
+    const server = createServer((socket) => socket.destroy());
+    server.listen({ port: options.local.port, host: address === '*' ? undefined : address });
+    const failure: unknown = await once(server, 'listening').catch((error: unknown) => error);
+    server.close();
+    if ((failure as NodeJS.ErrnoException).code === 'EADDRINUSE') throw portInUse(options);
   }
 }
 
@@ -153,14 +170,13 @@ async function run(
   signal: AbortSignal,
   limit = STARTUP_LIMIT,
 ): Promise<boolean> {
-  const { dataDirectory } = options;
   const output = await StartupLog.begin(options);
   const postmaster = findProcess(await launch(options, how, settings));
   if (postmaster === undefined) throw await output.failure();
   await rememberPostmaster(options, postmaster);
   const acceptsConnections = await untilReady(options, postmaster, output, limit, signal);
   if (await output.lacksAddress()) {
-    await killProcesses(dataDirectory, KILL_LIMIT, signal);
+    await stop(options, 'fast', signal);
     throw portInUse(options);
   }
   return acceptsConnections;

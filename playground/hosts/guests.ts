@@ -70,8 +70,10 @@ export const arm64Guest: GuestKind = async (context) => {
     key: packages,
     timeoutMs: 60 * 60_000,
   });
-  const boot = ['-smp', processors, '-m', '1536', '-append', 'root=/dev/nvme0n1 rw net.ifnames=0'];
-  return { root: join(build, 'root'), tools, qemu: [...qemu, ...boot] };
+  // While the guest computes, its clock advances by 1 ns for each instruction. So no timeout depends on the emulator's speed.
+  const clock = ['-icount', 'shift=0,sleep=on'];
+  const boot = ['-m', '1536', '-append', 'root=/dev/nvme0n1 rw net.ifnames=0'];
+  return { root: join(build, 'root'), tools, qemu: [...qemu, ...clock, ...boot] };
 };
 
 /**

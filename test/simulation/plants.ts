@@ -96,7 +96,7 @@ export const plants: ReadonlyMap<string, Plant> = new Map([
     edit(
       'proxy/holding/hold-watch',
       "if ('why' in finding) {",
-      "if ('why' in finding && this.#lost === undefined) {",
+      "if (this.#lost !== undefined) return this.#onRecovery(route, signal); if ('why' in finding) {",
     ),
   ),
   // A proxy holds its clients only after silence-timeout.

@@ -16,6 +16,18 @@ it('the cause of a failed login comes from its SQLSTATE, and from English words 
     ['P0001', 'exec_stmt_raise', 'password authentication failed', undefined],
     ['08P01', '', 'permission denied for database "shop"', 'no-connect'],
     [undefined, '', 'fe_sendauth: no password supplied', 'password'],
+    [
+      undefined,
+      '',
+      'could not open shared memory segment "/PostgreSQL.12": No such file or directory',
+      'lost-memory',
+    ],
+    [
+      undefined,
+      '',
+      'could not read certificate file "/etc/base/ca.crt": No such file or directory',
+      undefined,
+    ],
     [undefined, '', 'Connection refused', undefined],
   ] as const)
     assert.equal(causeOfLogin({ code, routine, message }), cause, message);

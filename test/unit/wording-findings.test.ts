@@ -102,6 +102,7 @@ const table: readonly (readonly [Finding, RegExp])[] = [
   [failed('database', 'shop'), /remove the cause that this error names/],
   [failed('database', 'shop', 'unknown'), /remove the cause that this error names/],
   [failed('replication', '', 'password'), /check the password file on host0/],
+  [failed('replication', '', 'lost-memory'), /^(?!.*firewall).*pgcm restart/],
   [failed('replication', ''), /check the firewalls/],
   [lockedBy('transaction'), /40 clients.*pooled.*pid 7 .*pg01: SELECT pg_terminate_backend\(7\)/],
   [lockedBy('prepared', 'tx-1'), /ROLLBACK PREPARED 'tx-1'/],

@@ -9,7 +9,10 @@ const SAYS_NOTHING = ['', '08P01'];
 export function causeOfLogin({ message, code = '', routine }: ServerMessage): FailureCause | undefined {
   if (SAYS_NOTHING.includes(code)) {
     if (message.includes('permission denied for database')) return 'no-connect';
-    return /password (authentication failed|supplied)/.test(message) ? 'password' : undefined;
+    if (/password (authentication failed|supplied)/.test(message)) return 'password';
+    return message.includes('No such file or directory')
+      ? causeOfLogin({ message, code: '58P01' })
+      : undefined;
   }
   if (code.startsWith('28')) return code === '28P01' ? 'password' : 'closed';
   // An unreadable file has the same SQLSTATE as a missing privilege.

@@ -73,9 +73,9 @@ export const rehearsed = findings({
   },
   'library-missing': { 'database-lacks-file': (v: Tried) => [`tables or functions in the database ${some(v.about, MOST_NAMES)} fail on this member: ${v.error.text}`,
     'install it on this member; PostgreSQL may see a new locale only after a restart'] },
-  'replication-shut-out': { 'replication-login-fails': (v: Tried) => [`${witnesses(v)} cannot open a new replication connection to this member: ${v.error.text}`,
+  'replication-shut-out': { 'replication-login-fails': (v: Tried, member) => [`${witnesses(v)} cannot open a new replication connection to this member: ${v.error.text}`,
     v.cause === 'password' ? `check the password file on ${witnesses(v)}, and ${EXPIRY}`
-      : "check the firewalls, and this member's pg_hba.conf and certificate"] },
+      : cure(v, member) ?? "check the firewalls, and this member's pg_hba.conf and certificate"] },
   'etcd-unreached': { 'etcd-needs-primary-host': (v: Tried) => [`without the host of the primary, it would reach no member of etcd: ${v.error.text}`,
     'check etcd-endpoints on that host, and the firewalls between it and the other members of etcd'] },
   'etcd-link': { 'etcd-link-fails': (v: Tried) => [`its member of etcd cannot reach that of ${v.about[0]}, so etcd may not survive the loss of another host: ${v.error.text}`,

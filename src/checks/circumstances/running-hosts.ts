@@ -1,6 +1,7 @@
 import { under, type Finding } from '../../domain/checks/finding.js';
 import { isHostOf } from '../../domain/checks/rehearsal.js';
 import { circumstance } from '../../domain/problems/judge/findings.js';
+import { platform } from '../../util/this-platform.js';
 import { writers } from '../members.js';
 import { addressOf, valueOf, type Facts } from '../observe.js';
 
@@ -13,7 +14,10 @@ export function onRunningHost(found: Finding, facts: Facts): Finding {
   if (!OF_SILENT_HOST.includes(found.code)) return found;
   if (facts.nodes.some(({ name, inspection }) => name === member && inspection.kind === 'answer'))
     return under(circumstance('under-running-supervise', member), found);
-  return hostRuns(member, facts) ? under(circumstance('under-running-host', member), found) : found;
+  const { showFirewall } = platform.commands;
+  return hostRuns(member, facts)
+    ? under(circumstance('under-running-host', member, { showFirewall }), found)
+    : found;
 }
 
 /** Only answers from this very look count: the records of a lost host stay in etcd for some seconds. */

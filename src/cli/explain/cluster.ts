@@ -73,8 +73,8 @@ export const clusterGroup = {
       see: ['install.md#tested-versions'],
     },
     'untested-version': {
-      means: 'A host has a version of a binary with which pgcm is not tested.',
-      risk: 'It may behave differently.',
+      means: 'A host has a version of a binary with which pgcm is not tested, or which has a minor defect.',
+      risk: 'It may behave differently. The finding names a known defect, and the version without it.',
       cure: 'Prefer a tested version, or try a switchover and a restore on a test cluster.',
       see: ['install.md#tested-versions'],
     },

@@ -40,6 +40,7 @@ export const debian: Platform = {
     startPostgres: () => 'systemctl start postgresql',
     upgradeOldServer: (version) => `apt install postgresql && pg_upgradecluster ${version} main`,
     listServers: 'pg_lsclusters',
+    showFirewall: 'nft list ruleset',
     addLocale: 'dpkg-reconfigure locales',
   },
   advice: {

@@ -42,6 +42,7 @@ export interface Platform {
     readonly upgradeOldServer: (version: string) => string;
     readonly listServers: string;
     readonly addLocale: string;
+    readonly showFirewall: string;
   };
   /** Whole sentences, without the last full stop. */
   readonly advice: {

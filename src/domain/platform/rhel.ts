@@ -36,6 +36,7 @@ KillSignal=SIGTERM
     startPostgres: (version) => `systemctl start postgresql-${version}`,
     upgradeOldServer: () => `/usr/pgsql-${SUGGESTED_VERSION}/bin/pg_upgrade`,
     listServers: "systemctl show --property=Environment 'postgresql*'",
+    showFirewall: 'firewall-cmd --list-all',
     addLocale: 'dnf install glibc-all-langpacks',
   },
   advice: {

@@ -69,7 +69,7 @@ const watchesTooMuch = (from: string, fixed: string): BadVersions => ({
   severity: 'note',
   why: 'lets an application host watch the keys with the encrypted secrets',
   update: () =>
-    `pgcm's package has it once Debian unstable does. Or install etcd's own release as /usr/local/bin/etcd. ${SWITCH_ETCD}`,
+    `If pgcm's newest package lacks it, install etcd's own release as /usr/local/bin/etcd. ${SWITCH_ETCD}`,
 });
 
 /** For the setup, `pgcm status` and docs/install.md. test/acceptance/newest.test.ts tries the newest of each. */

@@ -157,8 +157,8 @@ export const circumstance = problems({
     [`${member} is being promoted`, `wait some seconds, because ${member} is being promoted. If this stays: ${usual.wayOut}`],
   'under-job': ({ usual }: { usual: Problem }) =>
     ['a job is running', `wait for the running job (see below)${usual.wayOut && `. If it is stuck, ${usual.wayOut}`}`],
-  'under-running-host': (_: undefined, member) =>
-    ['its host runs', `its host runs. Unless a firewall blocks pgcm's ports, run on ${member}: systemctl restart pgcm-supervise`],
+  'under-running-host': ({ showFirewall }: { showFirewall: string }, member) =>
+    ['its host runs', `its host runs. If its firewall (${showFirewall}) admits pgcm's ports, run on ${member}: systemctl restart pgcm-supervise`],
   'under-running-supervise': (_: undefined, member) =>
     ['its pgcm supervise answers', `its pgcm supervise runs, so check its way to etcd. For the error, run on ${member}: journalctl --unit pgcm-supervise`],
   'under-move': () => ['the cluster is changing its cluster manager'],

@@ -101,7 +101,7 @@ describe('the virtual address', () => {
       '10.0.0.1': /^1: .*in use by the database host pg01/,
       '10.0.1.100': /^1: .*outside the subnet of pg01 \(10\.0\.0\.0\/24\)/,
       '10.0.0.255': /^1: .*broadcast address/,
-      '10.0.0.100/24': /^2: .*not an IPv4 address/,
+      '10.0.0.100/24': /^2: .*not an IP address.*without a prefix length/,
       [vip]: /^1: .*apt install keepalived/,
     };
     for (const [address, message] of Object.entries(refusals)) {

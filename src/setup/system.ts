@@ -34,10 +34,11 @@ export interface SystemRunOptions {
   readonly what?: string;
 }
 
-const TIMEOUT: Milliseconds = 60_000;
+/** How long a program may stand still. While it works, it has no limit. */
+const STALL: Milliseconds = 60_000;
 
-/** Longer than systemd's own limits. A restart of PgBouncer waits for transactions. */
-export const UNIT_RESTART = { timeout: 240_000 } as const;
+/** systemctl sleeps while systemd works, so this outlasts systemd's own limits. PgBouncer's stop waits for transactions. */
+const SYSTEMCTL_STALL: Milliseconds = 300_000;
 
 /**
  * Runs programs and writes files on this host, as root. No mode of a file or folder depends on the umask. No other
@@ -53,8 +54,7 @@ export class System {
   /** Runs a program and returns its stdout. @throws PgcmError with the code `unavailable` if the program fails */
   async run(program: string, args: readonly string[], options: SystemRunOptions = {}): Promise<string> {
     const [file, all] = command(program, args, options);
-    const limits = { timeout: TIMEOUT, ...options, signal: this.#signal };
-    const { status, stdout, stderr } = await exec(file, all, limits);
+    const { status, stdout, stderr } = await exec(file, all, this.#limits(program, options));
     if (status === 0) return stdout.trim();
     // The error message is on the last line. Earlier lines may be just log output. But psql adds a context after it.
     const lines = (stderr.trim() || stdout.trim()).split('\n');
@@ -68,8 +68,13 @@ export class System {
   /** Whether the program exits with status 0. Throws if the program cannot be started. */
   async succeeds(program: string, args: readonly string[], options: SystemRunOptions = {}): Promise<boolean> {
     const [file, all] = command(program, args, options);
-    const { status } = await exec(file, all, { timeout: TIMEOUT, ...options, signal: this.#signal });
+    const { status } = await exec(file, all, this.#limits(program, options));
     return status === 0;
+  }
+
+  #limits(program: string, options: SystemRunOptions): ExecOptions {
+    const stall = program === 'systemctl' ? SYSTEMCTL_STALL : STALL;
+    return { timeout: { advancing: { stall } }, ...options, signal: this.#signal };
   }
 
   /** Deletes a file, if it exists. */

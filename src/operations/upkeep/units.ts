@@ -4,7 +4,7 @@ import { extraEndpoints, pooledEndpoint } from '../../setup/programs/endpoints.j
 import { LOG_ADVICE, UNIT as ETCD_UNIT } from '../../setup/programs/etcd.js';
 import { awaitsRestart } from '../../setup/etcd/binary.js';
 import { insist } from '../../setup/steps.js';
-import { UNIT_RESTART, type System } from '../../setup/system.js';
+import type { System } from '../../setup/system.js';
 import { runsReplacedCode } from '../../util/files/mapped-files.js';
 import { ownMemberWorks, voters, withMember, works } from './etcd-health.js';
 import type { ThisHost } from './this-host.js';
@@ -71,7 +71,7 @@ async function restartEach(host: ThisHost, units: readonly string[], isForced: b
     say(`restarting ${unit}`);
     try {
       if (unit === ETCD_UNIT) await restartEtcd(host, isForced);
-      else await system.run('systemctl', ['restart', `${unit}.service`], UNIT_RESTART);
+      else await system.run('systemctl', ['restart', `${unit}.service`]);
     } catch (error) {
       if (!(error instanceof PgcmError) || signal.aborted) throw error;
       problems.push(describeError(error));

@@ -35,7 +35,7 @@ export async function stopFormer(system: System, manager: FormerManager, host: M
   const { unit, launch, name } = host;
   await system.write(blockOf(host), block(host), worldReadable);
   await system.run('systemctl', ['daemon-reload']);
-  await system.run('systemctl', ['stop', unit], { timeout: 300_000 });
+  await system.run('systemctl', ['stop', unit]);
   const [left] = await processesOf(ownPid, manager.programs);
   if (left !== undefined) {
     const problem = `${manager.name} still runs on ${name} as process ${left.pid}, although ${unit} has stopped`;
@@ -55,5 +55,5 @@ export async function startFormer(system: System, host: MovingHost): Promise<voi
     await inParent(launch.configFile, (held) => moveTree(held + COPY_ENDING, held));
   await removeFiles(system, [blockOf(host)]);
   await system.run('sync', ['--', UNITS, dirname(launch.configFile)]);
-  await system.run('systemctl', ['start', unit], { timeout: 300_000 });
+  await system.run('systemctl', ['start', unit]);
 }

@@ -30,7 +30,7 @@ import { insist } from '../steps.js';
 import { HAS_RULES_FUNCTION } from '../../adapters/postgres/roles/rules-function.js';
 import { withClientRules } from '../takeover/client-rules.js';
 import { keepCopy } from '../takeover/copies.js';
-import { groupReadable, UNIT_RESTART, worldReadable, type System } from '../system.js';
+import { groupReadable, worldReadable, type System } from '../system.js';
 import { packagedServer } from '../packaging/local.js';
 import { platform } from '../../util/this-platform.js';
 import { forPlatform } from '../../domain/platform/platforms.js';
@@ -177,13 +177,12 @@ async function takeOverPooled(system: System, signal: AbortSignal): Promise<void
   await system.run('systemctl', ['enable', '--quiet', unit]);
   // It would refuse every login of the proxy. One that may have clients serves them until its restart.
   const present = await system.read(ini);
-  if (present !== undefined && servesNobody(present))
-    await system.run('systemctl', ['stop', unit], UNIT_RESTART);
+  if (present !== undefined && servesNobody(present)) await system.run('systemctl', ['stop', unit]);
   await removeFile(ini);
   await system.write(places.bouncerUsers, users, file);
   await system.enable('pgcm-proxy');
   await untilWritten(system, pooledEndpoint, signal);
-  await system.run('systemctl', ['restart', unit], UNIT_RESTART);
+  await system.run('systemctl', ['restart', unit]);
   const advice = 'Look at its log: journalctl --unit pgbouncer';
   await insist('starting PgBouncer', 30_000, () => pooledAnswers(system, signal), advice, signal);
 }

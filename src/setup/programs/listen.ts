@@ -10,7 +10,7 @@ import { bouncerRules } from '../../adapters/pgbouncer/hba.js';
 import { listenAddrOf, singleAddresses } from '../../adapters/pgbouncer/listen-addr.js';
 import { places, ports } from '../places.js';
 import { insist } from '../steps.js';
-import { UNIT_RESTART, worldReadable, type System } from '../system.js';
+import { worldReadable, type System } from '../system.js';
 import { withClientRules, withoutClientRules } from '../takeover/client-rules.js';
 import { readSiteFile } from '../update/site-file.js';
 import { editConfig } from './config-edit.js';
@@ -86,7 +86,7 @@ export async function applyListen(
   }
   if (due.length > 0) {
     say('Restarting PgBouncer. Its clients must reconnect once.');
-    await system.run('systemctl', ['restart', ...due.map(({ unit }) => unit)], UNIT_RESTART);
+    await system.run('systemctl', ['restart', ...due.map(({ unit }) => unit)]);
   }
   for (const one of due)
     await insist(

@@ -54,10 +54,15 @@ export async function directing(
   return (parts) => agentDirector(config, parts);
 }
 
-/**
- * Creates the adapter for Pacemaker, the default cluster manager. `pgcm adopt` uses this adapter unless the cluster
- * is native, because that command does not support Patroni.
- */
+/** Why `pgcm adopt` has nothing to do with this cluster manager. */
+export function whyNoRecord(name: ManagerName): string | undefined {
+  return name === 'patroni'
+    ? 'cluster-manager is "patroni" on this host, so pgcm keeps no record of the members that may be promoted. ' +
+        'To choose the primary, use: patronictl failover CLUSTER --candidate MEMBER'
+    : undefined;
+}
+
+/** Creates the adapter for Pacemaker, the default cluster manager. */
 export async function createDefaultManager(config: PacemakerConfig): Promise<ClusterManager> {
   return new (await import('./pacemaker/pacemaker.js')).Pacemaker(config);
 }

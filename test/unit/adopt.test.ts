@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
+import { run } from '../../src/cli/run.js';
 import { adopt, type AdoptOptions } from '../../src/member/adopt.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import { lineageOf, OPEN_END, passedAt, type Lineage } from '../../src/domain/replication/ancestry.js';
@@ -235,4 +236,15 @@ describe('pgcm adopt', () => {
     store.fates.push('doubt-made');
     await assert.rejects(adopt(options, never), (error) => hasCode(error, 'in-doubt'));
   });
+});
+
+it("pgcm adopt names Patroni's own command, and asks no server", async () => {
+  let said = '';
+  const output = { isTerminal: false, write: (text: string) => void (said += text) };
+  const env = {
+    ...{ PGCM_CLUSTER_MANAGER: 'patroni', PGCM_PATRONI_URLS: 'http://127.0.0.1:1' },
+    PGCM_ETCD_ENDPOINTS: 'http://127.0.0.1:1',
+  };
+  assert.equal(await run(['adopt', 'pg01'], env, { stdout: output, stderr: output }, never), 2, said);
+  assert.match(said, /patronictl failover/);
 });

@@ -1,7 +1,7 @@
 import { getuid } from 'node:process';
 import { adopt, type AdoptedData } from '../../member/adopt.js';
 import { viewOf } from '../../member/view/topology.js';
-import { createDefaultManager } from '../../managers/registry.js';
+import { createDefaultManager, whyNoRecord } from '../../managers/registry.js';
 import type { ConfigOf } from '../../config/options.js';
 import type { ClusterManager } from '../../domain/cluster/cluster.js';
 import type { CoordinationStore } from '../../domain/cluster/coordination.js';
@@ -25,6 +25,8 @@ import { connected } from '../connected.js';
 
 export const run: Command<'adopt'> = async ({ config, log, signal, stdout, stderr }) => {
   if (config.node === '') throw new PgcmError('usage', 'the name of the node is missing: pgcm adopt NODE');
+  const why = whyNoRecord(config['cluster-manager']);
+  if (why !== undefined) throw new PgcmError('usage', why);
   await requireKnownFormat(config['agent-state-dir']);
   const isNative = config['cluster-manager'] === 'native';
   // PostgreSQL admits its own system user, but not root, who gets the advice to run this command.

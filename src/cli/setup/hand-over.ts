@@ -53,8 +53,9 @@ async function reportShutdown(
   proxy: string,
   signal: AbortSignal,
 ): Promise<string> {
-  const report = await reports.read(name, signal);
-  if (report === undefined) return `the cluster has no report from ${name}`;
+  // A recovery leaves out the reports, and the next one can be five minutes away.
+  const blank = { name, certificates: [], old: [], stage: '', problem: '', keys: [] };
+  const report = (await reports.read(name, signal)) ?? blank;
   await reports.put(afterShutdown(report, { at: new Date().toISOString(), proxy }), signal);
   return `the cluster knows that ${name} shuts down`;
 }

@@ -130,14 +130,23 @@ const replace = (file: string): string => `file=$(echo ${file}) && cp $file $fil
 
 /** A unit of its own keeps the server running when the command ends. */
 const START_BY_HAND = `systemctl stop pgcm-supervise && cd / &&
-  runuser -u postgres -- ${PROGRAMS}/pg_ctl stop -D ${DATA} &&
+  runuser -u postgres -- ${PROGRAMS}/pg_ctl stop -D ${DATA} && rm -f ${DATA}/standby.signal &&
   systemd-run --uid=postgres --property=Type=forking ${PROGRAMS}/pg_ctl start -D ${DATA} -l /dev/null &&
   systemctl start pgcm-supervise`;
 
+/** Only a primary stays as it was started. pgcm restarts such a standby by itself. */
+const inMaintenance =
+  (command: string) =>
+  async (hosts: Hosts): Promise<Fault> => {
+    const { primary } = await roles(hosts);
+    await hosts.check(primary, `pgcm maintenance on && ${command} && pgcm maintenance off`, patient);
+    return { site: asRoot(hosts, primary) };
+  };
+
 export const bouncerUpdated = onStandby(`${replace('/usr/sbin/pgbouncer')} && systemctl start pgcm-upkeep`);
 export const postgresUpdated = onStandby(replace(`${PROGRAMS}/postgres`));
-export const startedByHand = onStandby(START_BY_HAND);
-export const updatedUnderServer = onStandby(`${START_BY_HAND} && ${replace(`${PROGRAMS}/postgres`)}`);
+export const startedByHand = inMaintenance(START_BY_HAND);
+export const updatedUnderServer = inMaintenance(`${START_BY_HAND} && ${replace(`${PROGRAMS}/postgres`)}`);
 
 export async function etcdStopped(hosts: Hosts): Promise<Fault> {
   const { primary, sync, survivor } = await roles(hosts);

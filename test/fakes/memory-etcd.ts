@@ -24,7 +24,7 @@ export function memoryEtcd(keys: EtcdKeys, before?: (call: Range | Txn) => Promi
       const { succeeded } = keys.txn(space.txn(txn) as Transaction) as { succeeded: boolean };
       return { succeeded, revision: BigInt(keys.revision) };
     },
-    grantLease: (ttl) => Promise.resolve({ id: ++leases, ttl: keys.grant(String(leases), ttl, 0) }),
+    grantLease: (ttl, _signal, id = ++leases) => Promise.resolve({ id, ttl: keys.grant(String(id), ttl, 0) }),
     keepAlive: (id) => Promise.resolve(keys.renew(String(id), 0)),
     revokeLease: (id) => Promise.resolve().then(() => keys.revoke(String(id))),
   };

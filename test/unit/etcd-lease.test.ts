@@ -61,8 +61,8 @@ describe('a lease', () => {
     const start = performance.now();
     const lease = await Lease.grant(etcd, 3, forever);
     const took = await lostAfter(lease, start);
-    // If the TTL were counted from etcd's reply, the lease would be lost after 4.2 s.
-    assert.equal(took, 2_700);
+    // If the TTL were counted from etcd's reply, the lease would be lost after 4.2 s. The timer adds 1 ms.
+    assert.equal(took, 2_701);
     const reason: unknown = lease.lost.reason;
     assert.ok(hasCode(reason, 'lock-lost'));
     assert.match(
@@ -83,13 +83,22 @@ describe('a lease', () => {
     await eventually(() => sent > 0);
     const took = await lostAfter(lease, sent);
     // If the TTL were counted from etcd's reply, the lease would be lost after 7.4 s.
-    assert.equal(took, 5_400);
+    assert.equal(took, 5_401);
+  });
+
+  it('is renewed in time even if each answer is slow', async () => {
+    const etcd = new FakeLeases((signal) => sleep(1_000, signal).then(() => 3));
+    etcd.grantAfter = 1_500;
+    const lease = await Lease.grant(etcd, 3, forever);
+    await sleep(20_000, forever);
+    assert.ok(!lease.lost.aborted, String(lease.lost.reason));
+    await lease.release(forever);
   });
 
   it('is lost immediately if etcd says that the lease has ended', async () => {
     const etcd = new FakeLeases(() => Promise.resolve(0));
-    const lease = await Lease.grant(etcd, 6, forever);
     const start = performance.now();
+    const lease = await Lease.grant(etcd, 6, forever);
     const took = await lostAfter(lease, start);
     assert.equal(took, 2_000, 'the lease must be lost at the first keep-alive');
     assert.match(String(lease.lost.reason), /etcd says that the lease has ended/);

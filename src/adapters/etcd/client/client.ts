@@ -1,4 +1,3 @@
-import { randomBytes } from 'node:crypto';
 import { ClusterClient, KVClient, LeaseClient } from 'etcd3/lib/rpc.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
@@ -23,6 +22,7 @@ import {
   type Standing,
   type LeaderWish,
 } from './leader.js';
+import { newLeaseId } from './lease.js';
 import { EtcdConnection, type Limits } from './member.js';
 import { EtcdConnections } from './members.js';
 import { readingTogether } from './read-together.js';
@@ -204,8 +204,11 @@ export class Etcd {
    * Creates a lease. This client chooses the id, so that the call can be retried if its answer is lost.
    * `ttl` is the requested TTL in seconds. etcd may grant a different TTL.
    */
-  async grantLease(ttl: number, signal: AbortSignal): Promise<{ id: LeaseId; ttl: number }> {
-    const id = (randomBytes(8).readBigUInt64BE() >> 1n) | 1n;
+  async grantLease(
+    ttl: number,
+    signal: AbortSignal,
+    id = newLeaseId(),
+  ): Promise<{ id: LeaseId; ttl: number }> {
     return this.#members.repeatable('grant a lease', signal, async (member, limits) => {
       const granted = await new LeaseClient(member.within(limits))
         .leaseGrant({ ID: id.toString(), TTL: ttl })

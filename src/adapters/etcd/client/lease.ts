@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
@@ -12,6 +13,8 @@ const RETRY_DELAY: Milliseconds = 200;
 
 /** A lease counts as lost once this fraction of its time to live has passed without a renewal. */
 const USABLE_FRACTION = 0.9;
+
+export const newLeaseId = (): LeaseId => (randomBytes(8).readBigUInt64BE() >> 1n) | 1n;
 
 /**
  * An etcd lease that is renewed until it is released. If renewals keep failing, the signal `lost` is aborted before the
@@ -31,17 +34,33 @@ export class Lease {
   #goodUntil: Milliseconds;
   /** Why the last renewal is not confirmed. Empty if no renewal was sent since the last confirmation. */
   #lastError = '';
-  #keeping: Promise<void> = Promise.resolve();
+  readonly #keeping: Promise<void>;
   readonly #onClosed = (): void => this.#lose('the etcd client was closed');
 
   /** Creates a lease with a TTL of `ttl` seconds, and starts renewing it. Throws a PgcmError on failure. */
-  static async grant(etcd: LeaseCalls, ttl: number, signal: AbortSignal): Promise<Lease> {
+  static async grant(etcd: LeaseCalls, ttl: number, signal: AbortSignal, id?: LeaseId): Promise<Lease> {
     const sentAt = monotonic();
-    const granted = await etcd.grantLease(ttl, signal);
+    const granted = await etcd.grantLease(ttl, signal, id);
     // etcd may grant a different time to live than requested. To be safe, use the shorter one.
-    const lease = new Lease(etcd, granted.id, Math.min(ttl, granted.ttl) * 1_000, sentAt);
-    lease.#keeping = lease.#keep();
-    return lease;
+    return new Lease(etcd, granted.id, Math.min(ttl, granted.ttl) * 1_000, sentAt);
+  }
+
+  /**
+   * For an owner that asks again whenever its lease is lost, or a request has failed. It gets a new lease only when etcd
+   * has said that the last one is gone. Each abandoned lease costs etcd flushes when it expires, so on slow disks new
+   * ones would pile up until etcd answers nobody.
+   */
+  static oneAtATime(etcd: LeaseCalls, ttl: number): (signal: AbortSignal) => Promise<Lease> {
+    let last: LeaseId | undefined;
+    return async (signal) => {
+      if (last !== undefined) {
+        const sentAt = monotonic();
+        const left = await etcd.keepAlive(last, signal);
+        if (left > 0) return new Lease(etcd, last, Math.min(ttl, left) * 1_000, sentAt);
+      }
+      last = newLeaseId();
+      return Lease.grant(etcd, ttl, signal, last);
+    };
   }
 
   private constructor(etcd: LeaseCalls, id: LeaseId, ttl: Milliseconds, sentAt: Milliseconds) {
@@ -51,6 +70,7 @@ export class Lease {
     this.#goodUntil = sentAt + ttl * USABLE_FRACTION;
     this.#arm();
     etcd.closed.addEventListener('abort', this.#onClosed, { once: true });
+    this.#keeping = this.#keep(sentAt);
   }
 
   /**
@@ -78,9 +98,12 @@ export class Lease {
     await this.#etcd.revokeLease(this.id, signal);
   }
 
-  async #keep(): Promise<void> {
+  async #keep(grantSentAt: Milliseconds): Promise<void> {
     const { signal } = this.#stop;
-    let delay = this.#ttl / 3;
+    // Like the countdown, the delay counts from the request. Otherwise a slow answer would leave no time for a renewal.
+    const delayAfter = (sentAt: Milliseconds): Milliseconds =>
+      Math.max(0, this.#ttl / 3 - Math.floor(monotonic() - sentAt));
+    let delay = delayAfter(grantSentAt);
     while ((await sleep(delay, signal)) === 'elapsed') {
       // If this process was frozen, the lease may have run out during the sleep.
       if (this.lost.aborted) return;
@@ -93,7 +116,7 @@ export class Lease {
           return;
         }
         this.#extend(sentAt);
-        delay = this.#ttl / 3;
+        delay = delayAfter(sentAt);
       } catch (error) {
         if (signal.aborted) return;
         this.#lastError = describeError(error);

@@ -69,13 +69,9 @@ export class LeasedRegistration<T> implements Registration<T> {
 
   async run(signal: AbortSignal): Promise<void> {
     const { ttl = TTL } = this.#options;
+    const nextLease = Lease.oneAtATime(this.#etcd, ttl / 1_000);
     for (;;) {
-      const granted = await retryForever(
-        (on) => Lease.grant(this.#etcd, ttl / 1_000, on),
-        BACKOFF,
-        signal,
-        (error) => this.#logProblem(error),
-      );
+      const granted = await retryForever(nextLease, BACKOFF, signal, (error) => this.#logProblem(error));
       if (granted === undefined) return;
       await this.#keep(granted.value, signal);
       if (signal.aborted) return;

@@ -210,9 +210,10 @@ describe('the failover lock', () => {
     theirs.write('?\n');
     theirs.signal('SIGCONT');
     await eventually(() => theirs.output.split('\n').length === 4);
+    // A renewal may have been on its way when the holder froze.
     assert.match(
       theirs.output,
-      /^held\nkept\nlost etcd .*: lease [0-9a-f]+ is lost: this process did not run/,
+      /^held\nkept\nlost etcd .*: lease [0-9a-f]+ is lost: (this process did not run|.* no reply has arrived)/,
     );
     await ours.release(forever);
   });

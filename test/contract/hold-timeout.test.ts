@@ -5,13 +5,13 @@ import { eventually, stays } from '../support/eventually.js';
 import { EndpointHost } from './endpoint-host.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
-/** PostgreSQL listens on the first address only. */
-const [WORKS, LOST] = ['127.0.0.1', '127.0.0.2'];
+/** PostgreSQL does not listen on LOST. The line of a database at the primary's address changes with the route. */
+const [WORKS, LOST, OTHER] = ['127.0.0.1', '127.0.0.2', '127.0.0.3'];
 const HOLD_TIMEOUT = 2_000;
 
 let postgres: PostgresServer;
 before(async () => {
-  postgres = await startPostgres();
+  postgres = await startPostgres({ addresses: [WORKS, OTHER] });
 });
 after(() => postgres.stop());
 
@@ -19,7 +19,7 @@ for (const version of ['new', 'old'] as const) {
   describe(`the end of hold-timeout with the ${version} PgBouncer`, () => {
     let host: EndpointHost;
     beforeEach(async () => {
-      const other = `other = host=${WORKS} port=${postgres.port} dbname=postgres pool_size=1`;
+      const other = `other = host=${OTHER} port=${postgres.port} dbname=postgres pool_size=1`;
       host = await EndpointHost.start(version, `* = host={{.Host}} port=${postgres.port}\n${other}`, WORKS);
       await host.stopProxy();
       host.holdTimeout = HOLD_TIMEOUT;

@@ -49,7 +49,7 @@ before(async () => {
   primary = await startPostgres();
   const admin = await primary.connect();
   await admin.query(SCHEMA).finally(() => admin.end());
-  standby = await startPostgres({ standbyOf: primary });
+  standby = await startPostgres({ standbyOf: primary, addresses: ['127.0.0.2'] });
 });
 after(() => Promise.all([primary.stop(), standby.stop()]));
 
@@ -59,7 +59,7 @@ for (const version of ['new', 'old'] as const) {
     beforeEach(async () => {
       // With one backend in each pool, the next client always gets the same one.
       const to = 'host={{.Host}} dbname=postgres pool_size=1';
-      const databases = `postgres = ${to} port=${primary.port}\nstandby = host=localhost dbname=postgres pool_size=1 port=${standby.port}`;
+      const databases = `postgres = ${to} port=${primary.port}\nstandby = host=127.0.0.2 dbname=postgres pool_size=1 port=${standby.port}`;
       const readers = { fallback: 'primary', topology: topologyOf('pg01') } as const;
       host = await EndpointHost.start(version, databases, '127.0.0.1', readers);
       await host.stopProxy();

@@ -93,12 +93,16 @@ describe('the dashboard and the alerts, with a Prometheus that scrapes a real cl
     assert.deepEqual(await ask(`label/${label}/values`, { 'match[]': metric }), ['pgcm']);
   });
 
-  it('gets data for every query, with the labels that its legend needs', async () => {
+  it('gets data for every query, with the labels that its legend needs', async (t) => {
     mkdirSync(join(folder.path, 'backups'));
     for (const command of [['backup', 'setup', join(folder.path, 'backups')], ['failover']]) {
       const { status, stdout, stderr } = await (await monitored.cluster.primary()).pgcm(...command);
       assert.equal(status, 0, stdout + stderr);
     }
+    // The panels of databases and of PgBouncer's processor are empty without a client.
+    const client = await monitored.bouncer.connect('app');
+    t.after(() => client.end());
+    await client.query('SELECT 1');
     assert.ok(queries.length > 20);
     await becomes([], async () => {
       const lacking: string[] = [];

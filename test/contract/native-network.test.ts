@@ -41,14 +41,16 @@ describe('a network failure between the two members of a native cluster', () => 
     const writer = await Writer.start(primary, () => cluster.members);
     t.after(() => writer.stop());
     await writer.writes();
-    await asRoot(`nft add rule inet cut in ip daddr ${primary.address} tcp dport 8080 drop`);
-    await stays(async () => (await cluster.record())?.claim === undefined, 3_000);
-    // Now no port takes a new connection, so only etcd is left.
+    // No port takes a new connection, so only etcd is left. After some seconds, new WAL would count too.
     const asked = (await cluster.report(standby))?.asks ?? 0;
     await asRoot(
       `nft add rule inet cut in ip daddr ${primary.address} 'tcp flags & (syn | ack) == syn' drop`,
     );
     await eventually(async () => ((await cluster.report(standby))?.asks ?? 0) > asked);
+    await stays(async () => (await cluster.record())?.claim === undefined, 3_000);
+    await asRoot(
+      `nft 'flush chain inet cut in; add rule inet cut in ip daddr ${primary.address} tcp dport 8080 drop'`,
+    );
     await stays(async () => (await cluster.record())?.claim === undefined, 3_000);
     await writer.writes();
     assert.equal((await cluster.record())?.primary, primary.name, cluster.story());

@@ -52,8 +52,9 @@ describe("PostgreSQL's log, with the settings of an audit", () => {
     await sleep(SPAN);
     for (const entries of logs.map((read) => read())) {
       test.diagnostic(`${entries.length} entries in ${SPAN} ms`);
+      // These change something. An inspection takes a transaction ID, to make the standbys reply.
       const expected =
-        /(RE)?SET (log_|pgaudit)|pg_replication_slot_advance|pg_logical_emit_message|MISC,(BEGIN|SET|COMMIT)/;
+        /(RE)?SET (log_|pgaudit)|pg_replication_slot_advance|pg_logical_emit_message|pg_current_xact_id|MISC,(BEGIN|SET|COMMIT)/;
       assert.deepEqual(
         statements(entries, 'postgres').filter((one) => !expected.test(one)),
         [],

@@ -189,7 +189,7 @@ describe('the installation that the README describes', () => {
   });
 
   it('a newly created role can log in through PgBouncer within seconds', async () => {
-    const create = `create role report login password 'secret'; grant pg_read_all_data to report`;
+    const create = `create role report login password 'secret'; grant connect on database app to report`;
     await hosts.check(await primary(), `runuser -u postgres -- psql -Xqc "${create}"`);
     const login = `PGPASSWORD=secret psql -XAtqc 'select 1' 'host=localhost port=6432 dbname=app user=report'`;
     await eventually(async () => (await hosts.run('app1', login)).status === 0, {

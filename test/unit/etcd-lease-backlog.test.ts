@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { it } from 'node:test';
-import { Lease, newLeaseId, type LeaseCalls } from '../../src/adapters/etcd/client/lease.js';
+import { newLeaseId } from '../../src/adapters/etcd/client/client.js';
+import { Lease, type LeaseCalls } from '../../src/adapters/etcd/client/lease.js';
 import { runWithDeadline, sleep } from '../../src/util/time/deadline.js';
 import { retryForever } from '../../src/util/time/retry.js';
 import { useVirtualTime } from '../support/virtual-time.js';

@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { ClusterClient, KVClient, LeaseClient } from 'etcd3/lib/rpc.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
@@ -22,7 +23,6 @@ import {
   type Standing,
   type LeaderWish,
 } from './leader.js';
-import { newLeaseId } from './lease.js';
 import { EtcdConnection, type Limits } from './member.js';
 import { EtcdConnections } from './members.js';
 import { readingTogether } from './read-together.js';
@@ -73,6 +73,8 @@ export interface EtcdCall {
 
 /** A lease's id is an int64. */
 export type LeaseId = bigint;
+
+export const newLeaseId = (): LeaseId => (randomBytes(8).readBigUInt64BE() >> 1n) | 1n;
 
 export interface LeaseTime {
   readonly remaining: Milliseconds;

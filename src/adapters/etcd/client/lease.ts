@@ -1,10 +1,9 @@
-import { randomBytes } from 'node:crypto';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { sleep } from '../../../util/time/deadline.js';
 import { formatDuration } from '../../../domain/spans.js';
-import type { Etcd, LeaseId } from './client.js';
+import { newLeaseId, type Etcd, type LeaseId } from './client.js';
 
 export type LeaseCalls = Pick<Etcd, 'name' | 'closed' | 'grantLease' | 'keepAlive' | 'revokeLease'>;
 
@@ -13,8 +12,6 @@ const RETRY_DELAY: Milliseconds = 200;
 
 /** A lease counts as lost once this fraction of its time to live has passed without a renewal. */
 const USABLE_FRACTION = 0.9;
-
-export const newLeaseId = (): LeaseId => (randomBytes(8).readBigUInt64BE() >> 1n) | 1n;
 
 /**
  * An etcd lease that is renewed until it is released. If renewals keep failing, the signal `lost` is aborted before the

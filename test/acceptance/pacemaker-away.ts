@@ -23,13 +23,14 @@ export async function switchOverWithout(
   else for (const name of ['pacemakerd', 'corosync']) await cluster.service(third, 'stop', name);
   const cause = isStandby ? 'is in standby mode:' : 'is offline:';
   await cluster.output(old, 'crm_resource', '--wait');
+  let text = '';
   await eventually(
     async () => {
-      const { text } = await firstAdvice(cluster);
+      ({ text } = await firstAdvice(cluster));
       return text.includes(`${third}: this member ${cause}`) && /^Failover +should work/m.test(text);
     },
     { limit: 60_000, every: 500, what: `status says that ${third} is away, and that a failover should work` },
-  );
+  ).catch((error: unknown) => assert.fail(`${String(error)}\n${text}`));
   const { command } = await firstAdvice(cluster);
 
   const refused = await FailoverRun.start(cluster.playground, 'client01', '--to', third);

@@ -103,6 +103,7 @@ const rows: readonly (readonly [Problem, RegExp])[] = [
   [patroni('patroni-address-refused', 'pg01', refused), /restapi\.allowlist/],
   [patroni('patroni-needs-certificate', 'pg01', refused), /patroni-tls-cert/],
   [patroni('patroni-wrong-url', 'pg01', refused), /patroni-urls/],
+  [target('target-away', 'pg03', { why: pacemaker('pacemaker-node-away', 'pg03', { causes: ['offline'], hasLockFile: false }) }), /^(pg03: )?this member is offline: /],
   [pacemaker('pacemaker-maintenance', []), /\| run: crm_attribute --name maintenance-mode --delete$/],
   [pacemaker('pacemaker-unmanaged', [], { resource: 'ms' }), /--resource ms --meta .*is-managed/],
   [pacemaker('pacemaker-agent-paf', [], { agent: 'a' }), /\(PAF\).*ocf:pgcm:postgresql.*ocf:heartbeat:pgsql/],

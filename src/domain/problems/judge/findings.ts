@@ -1,3 +1,4 @@
+import { aboutThisMember } from '../../checks/away.js';
 import type { SlotHolder } from '../../checks/checkup.js';
 import type { Finding } from '../../checks/finding.js';
 import { describeBackend, type OpenTransaction } from '../../checks/open-transaction.js';
@@ -58,7 +59,7 @@ export const ETCD_READS = Object.keys(IN_ETCD) as readonly EtcdRead[];
 // prettier-ignore
 export const statusFinding = findings({
   'member-down': {
-    'member-away': ({ away }: { away: Finding }) => [away.text, away.wayOut],
+    'member-away': ({ away }: { away: Finding }, member) => [aboutThisMember(away, member), away.wayOut],
     'member-unreported': ({ isSpare }: { isSpare: boolean }, member) => [
       'this member is offline: its host or its pgcm supervise is down, or cannot write to etcd',
       START + (isSpare ? `. If it is lost for good, run on a database host: pgcm remove ${member}` : ''),

@@ -1,3 +1,4 @@
+import { aboutThisMember } from '../../checks/away.js';
 import { findings } from '../catalogue.js';
 import type { ForeignText, Problem } from '../problem.js';
 import { whyNoApi } from './nodes.js';
@@ -23,7 +24,7 @@ export const targetFinding = findings({
   'no-sync-standby': {
     'standbys-unknown': () => ['PostgreSQL on the primary does not answer, so its standbys are not known', 'see the log of pgcm supervise'],
     'target-missing': () => ['the primary is the only member of the cluster', 'add a standby'],
-    'target-away': ({ why }: Why) => [`${why.text} (to bring it back, ${why.wayOut})`, REPAIR],
+    'target-away': ({ why }: Why, member) => [`${aboutThisMember(why, member)} (to bring it back, ${why.wayOut})`, REPAIR],
     'target-offline': () => ['this member is offline', REPAIR],
     'target-unclean': () => ['the cluster manager reports this member as unclean', REPAIR],
     'target-wrong-role': ({ role }: { role: string }) => [`the role of this member is ${role}, not standby`, REPAIR],

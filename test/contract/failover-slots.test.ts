@@ -105,12 +105,13 @@ describe(`logical replication slots in a native cluster with PostgreSQL ${versio
     primary = await cluster.primary(old);
     assert.equal(await primary.ask(`SELECT count(*)::int FROM written WHERE n = ${row}`), 0);
     old.start();
-    // Until pgcm stops it for pg_rewind, the old primary looks like a standby that streams.
+    // Until pgcm stops it for its repair, the old primary looks like a standby that streams.
     const lacksRow = `SELECT count(*) = 0 FROM written WHERE n = ${row}`;
-    const isRewound = (): boolean => old.log.slice(lines).some(({ event }) => event === 'native.repaired');
+    const isRepaired = (): boolean =>
+      old.log.slice(lines).some(({ event }) => event === 'native.repaired' || event === 'native.tail');
     await soon(
       `${old.name} is repaired`,
-      async () => isRewound() && (await old.ask(lacksRow).catch(() => false)) === true,
+      async () => isRepaired() && (await old.ask(lacksRow).catch(() => false)) === true,
     );
   }
 

@@ -74,9 +74,7 @@ it('it hears of a failover, and of a lost majority', async (test) => {
     test.diagnostic(stdout);
     await hosts.check('pg01', 'systemctl stop pgcm-etcd');
     await hears(test, 'problem', 'no-quorum');
-    // The cause, its advice, its consequences, the members and the latest event fit on one screen. Notes come after them.
-    const [essentials = assert.fail(stdout)] = /^.*\nLatest [^\n]*/s.exec(stdout) ?? [];
-    const rows = essentials.split('\n').reduce((sum, { length }) => sum + (Math.ceil(length / 100) || 1), 0);
+    const rows = stdout.split('\n').reduce((sum, { length }) => sum + (Math.ceil(length / 100) || 1), 0);
     assert.ok(rows <= 24, stdout);
   } finally {
     await hosts.check('pg01', 'systemctl start --no-block pgcm-etcd');

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
@@ -10,9 +9,8 @@ import { textOf } from '../support/manual.js';
 import { monitoredCluster, type MonitoredCluster } from './monitored-cluster.js';
 import { becomeServerUser, freePort, serverFolder, ServerProcess } from './server-process.js';
 
-// Without systemd, PgBouncer has no control group. The test has its own mount namespace, so only it sees this one.
+// Without systemd, PgBouncer has no control group. The test's root is a temporary overlay, so only it sees this one.
 const UNIT = '/sys/fs/cgroup/system.slice/pgbouncer.service';
-execFileSync('mount', ['-t', 'tmpfs', 'tmpfs', '/sys']);
 mkdirSync(UNIT, { recursive: true });
 writeFileSync(join(UNIT, 'cpu.stat'), 'usage_usec 1000\n');
 becomeServerUser();

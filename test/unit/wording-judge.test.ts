@@ -13,6 +13,9 @@ import { reportOf } from '../fakes/history.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { judge } from '../../src/domain/checks/verdict.js';
 import { circumstance, statusFinding } from '../../src/domain/problems/judge/findings.js';
+import { ofHosts } from '../../src/domain/problems/findings/hosts.js';
+import { ofVersions } from '../../src/domain/problems/findings/versions.js';
+import { proxyFinding } from '../../src/domain/problems/switchover/proxies.js';
 import { foreign, type Problem } from '../../src/domain/problems/problem.js';
 import { checkupWith, slotWith } from '../fakes/checkup.js';
 import { healthyFacts, withInspection } from '../fakes/facts.js';
@@ -243,6 +246,42 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
       shown(judge(found)),
       /\nWrong\n {2}pg03: is offline\n {4}Next: start it\n {4}Also: pg03: (is silent){30}\n( {4}Also: .*\n){2} {2}proxy app1: is gone\n/,
     );
+  });
+
+  describe('for a host that seems down', () => {
+    const since = '2026-01-01T00:00:00Z';
+    const voter = { addresses: ['10.77.0.13'], fatalHost: 'pg01', hasMajority: true };
+    const silence = { endpoint: '10.77.0.13:8080', error: foreign('no connection') };
+    const oldEtcd = { program: 'etcd', version: '3.5.30', fixed: '3.5.33', platform: 'debian' } as const;
+    const offline = [
+      statusFinding('member-unreported', 'pg03', { isSpare: true }),
+      proxyFinding('node-proxy-vanished', 'pg03', { host: 'pg03', since }),
+      statusFinding('inspection-unanswered', 'pg03', silence),
+      ...['pg01', 'pg02'].map((host) => ofVersions('version-has-rare-bug', host, oldEtcd)),
+    ];
+    const lost = [...offline, ofHosts('voter-host-down', 'pg03', voter)];
+
+    it('fits one screen, with one line for the silent services', () => {
+      const text = shown(judge(lost));
+      const rows = text.split('\n').reduce((sum, { length }) => sum + (Math.ceil(length / 100) || 1), 0);
+      assert.ok(rows <= 24, text);
+      assert.deepEqual(text.match(/(?<=Also: ).*/g), [
+        'pg03 seems down: neither its etcd nor its pgcm answers',
+      ]);
+      assert.match(text, /^Note .* etcd 3\.5\.30 lets .* secrets$/m);
+    });
+
+    it('still has its other consequences, and with --verbose everything', () => {
+      const other = finding('no-answer', 'pg03', 'another cause');
+      assert.match(shown(judge([...lost, other])), /Also: pg03: another cause\n/);
+      for (const part of [/no majority/, /is not registered now/, /no connection/, /install etcd 3\.5\.33/])
+        assert.match(shown(judge(lost), true), part);
+    });
+
+    it('is not shortened while the etcd of that host answers', () => {
+      for (const part of [/Also: .*is not registered now/, /Also: .*no connection/, /install etcd 3\.5\.33/])
+        assert.match(shown(judge(offline)), part);
+    });
   });
 
   it('names init and join on a host that is not set up, unless the defaults lead to a cluster', () => {

@@ -59,10 +59,13 @@ export function lastEventFact(
   return last === undefined ? [] : [fact('Latest', `${age(last.at, status.takenAt)} ago: ${last.text}`)];
 }
 
-export function noteFacts(notes: readonly Cause<Finding>[]): readonly LabelledLine[] {
+/** @param isBrief leaves out the advice, except for running jobs */
+export function noteFacts(notes: readonly Cause<Finding>[], isBrief: boolean): readonly LabelledLine[] {
   return notes.map((note) => {
-    const line = describeFinding({ ...note.first, subject: '', text: describeAlike(note) });
-    return { ...fact(isRunningJob(note.first) ? 'Running' : 'Note', line), tone: 'doubtful' };
+    const isJob = isRunningJob(note.first);
+    const wayOut = isBrief && !isJob ? '' : note.first.wayOut;
+    const line = describeFinding({ subject: '', text: describeAlike(note), wayOut });
+    return { ...fact(isJob ? 'Running' : 'Note', line), tone: 'doubtful' };
   });
 }
 

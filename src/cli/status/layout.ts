@@ -11,7 +11,7 @@ import {
   answerFacts,
   withJobsTogether,
 } from './facts.js';
-import { problemLines, eachAlone, TONES } from './problems.js';
+import { problemLines, eachAlone, isHostDown, TONES } from './problems.js';
 import { memberTable, proxyTable } from './tables.js';
 import { seemsLost } from '../../domain/checks/causes.js';
 
@@ -43,6 +43,7 @@ export function statusLines(
   const facts = [...mainFacts(status), ...(verbose ? verboseFacts(status) : lastEventFact(events, status))];
   const causes = verbose ? eachAlone(verdict.causes) : verdict.causes;
   const notes = causes.filter(({ standing }) => standing === 'note');
+  const isBrief = !verbose && status.findings.some(isHostDown);
   return paragraphs(
     [
       { text: plainUpTo(LONGEST_ENTRY, verdict.headline.text), tone: TONES[verdict.level] },
@@ -50,7 +51,7 @@ export function statusLines(
     ],
     ...problemLines(causes),
     memberTable(status, verbose),
-    withJobsTogether([...facts, ...noteFacts(notes), ...explainFact(causes)]),
+    withJobsTogether([...facts, ...noteFacts(notes, isBrief), ...explainFact(causes)]),
     doingLines(status, verbose),
     proxyTable(status, verbose),
     verbose ? eventLines(events?.slice(0, VERBOSE_EVENTS)) : [],

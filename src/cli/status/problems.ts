@@ -1,4 +1,5 @@
-import { describeAlike } from '../../domain/checks/causes.js';
+import { describeAlike, hostNames, hostsOf } from '../../domain/checks/causes.js';
+import type { Finding } from '../../domain/checks/finding.js';
 import type { VerdictCause } from '../../domain/checks/verdict.js';
 import type { Line } from '../terminal/lines.js';
 import { LONGEST_ENTRY, plainUpTo } from '../text/format.js';
@@ -35,11 +36,33 @@ function paragraph(title: Line, causes: readonly VerdictCause[]): readonly Line[
         ...(wayOut === '' || isShared
           ? []
           : [{ text: entry('    Next: ', wayOut), tone: 'advice' } as const]),
-        ...cause.consequences.map((one): Line => ({
-          text: entry('    Also: ', describeAlike(one)),
-          tone: 'faint',
-        })),
+        ...consequenceTexts(cause).map((text): Line => ({ text: entry('    Also: ', text), tone: 'faint' })),
       ];
     }),
   ];
+}
+
+export const isHostDown = ({ code }: Finding): boolean => code === 'voter-host-down';
+
+/** These say only that one more service is silent. */
+const SILENCES: ReadonlySet<string> = new Set([
+  'voter-host-down',
+  'inspection-unanswered',
+  'proxy-vanished',
+  'node-proxy-vanished',
+]);
+
+/** The silent services of a host that is down share one line, so that the status fits one screen. */
+function consequenceTexts({ consequences }: VerdictCause): readonly string[] {
+  const down = consequences.flatMap(({ all }) => all).filter(isHostDown);
+  const hosts = down.flatMap(hostsOf);
+  const others = consequences.filter(
+    ({ all }) =>
+      !all.every((one) => SILENCES.has(one.code) && hostsOf(one).some((host) => hosts.includes(host))),
+  );
+  const silence =
+    down.length === 1
+      ? 'seems down: neither its etcd nor its pgcm answers'
+      : 'seem down: neither their etcd nor their pgcm answers';
+  return [...(down.length === 0 ? [] : [`${hostNames(down)} ${silence}`]), ...others.map(describeAlike)];
 }

@@ -23,6 +23,8 @@ journey.step(
 );
 journey.step('first page: open the metrics of every daemon to Prometheus', firstPage.openMetrics);
 
+// The next step logs each statement. `pgcm logs` would then leave some out, and exit with 1.
+journey.step('how-to: look at the cluster, move the primary, and clean up', howTo.lookAndMove);
 journey.step('add twelve services, rotate a password under load, and switch over', services.addAndRotate);
 
 journey.step('all three endpoints answer on every host, with TLS', endpoints.connect);
@@ -46,7 +48,6 @@ journey.step(
 journey.step('a client beyond the limit gets a clear refusal, and harms nothing', idleClients.exceedLimit);
 journey.step('all three endpoints answer after a reboot of the application host', endpoints.reboot);
 
-journey.step('how-to: look at the cluster, move the primary, and clean up', howTo.lookAndMove);
 journey.step('how-to: stop PostgreSQL on the host of the primary, and start it again', howTo.stopPostgres);
 journey.step('how-to: change an option that config.toml suggests', howTo.changeOption);
 journey.step('how-to: compact etcd', howTo.compactEtcd);

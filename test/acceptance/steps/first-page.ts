@@ -128,5 +128,7 @@ export async function addHostByScript(hosts: Hosts): Promise<void> {
   assert.equal(tokens, undefined);
   assert.deepEqual(joined, { result: 'done', name: 'app2', address: '10.0.0.5', kind: 'app' });
   assert.notEqual(steps.length, 0);
+  // Without the recommended packages, the host has no psql.
+  await run(hosts, 'app2', 'apt-get install --yes --no-install-recommends postgresql-client-15');
   await untilAdmitted('app2');
 }

@@ -59,7 +59,9 @@ describe('pgcm status and pgcm history on a real cluster', () => {
     const lines = stdout.split('\n').filter((line) => !line.startsWith('Note '));
     assert.match(stdout, new RegExp(`^All is well\\. ${primary} is the primary`));
     // If there are notes, one more line has their names for pgcm explain.
-    assert.ok(stdout.trimEnd().split('\n').length <= (json.notes.length === 0 ? 12 : 13), stdout);
+    // The note on pg_ctl does not count: a cluster from pgcm init lacks it.
+    const counted = stdout.trimEnd().replace(/^Note +pg01: PostgreSQL runs from the files.*\n/m, '');
+    assert.ok(counted.split('\n').length <= (json.notes.length === 0 ? 12 : 13), stdout);
     for (const line of lines) assert.ok(line.length <= 80, line);
   });
 

@@ -89,6 +89,13 @@ describe('changing a file of the administrator', () => {
     });
   });
 
+  it('ends new lines with CRLF, if all old ones do', () => {
+    const added = (text: string): string => editable(latin1(text)).toBytes(`${text}new\n`).toString();
+    assert.equal(added('a\r\nb\r\n'), 'a\r\nb\r\nnew\r\n');
+    assert.equal(added('a\r\nb\n'), 'a\r\nb\nnew\n');
+    assert.equal(added(''), 'new\n');
+  });
+
   it('adds lines after the byte order mark, with the line ends of the file', () => {
     const lines = { first: 'first\n', last: 'last\n' };
     assert.deepEqual(withLines(latin1('Köln\r\nb'), lines), latin1('first\r\nKöln\r\nb\r\nlast\r\n'));

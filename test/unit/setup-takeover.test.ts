@@ -8,7 +8,7 @@ import { contains } from '../../src/util/net/networks.js';
 import { newTemplate } from '../../src/setup/programs/bouncer.js';
 import { sandboxFor } from '../../src/setup/packaging/folders.js';
 import { places } from '../../src/setup/places.js';
-import { withClientRules } from '../../src/setup/takeover/client-rules.js';
+import { withClientRules, withoutClientRules } from '../../src/setup/takeover/client-rules.js';
 import {
   hasOpenRule,
   ownRules,
@@ -123,6 +123,14 @@ describe('the rules for PgBouncer', () => {
     }
     assert.match(withClientRules(`${fresh}%include /site.ini\n`), /^%include [^]*^auth_type = hba$/m);
     assert.deepEqual([...aliasesIn(fresh)], [['app_ro', 'app']]);
+  });
+
+  it('can be taken out of the template again, whatever its line ends', async () => {
+    const fresh = await newTemplate('database', 5432);
+    for (const newline of ['\n', '\r\n']) {
+      const saved = (text: string): string => text.replaceAll('\n', newline);
+      assert.equal(withoutClientRules(saved(withClientRules(fresh))), saved(fresh));
+    }
   });
 
   it('keep a name from becoming a rule', () => {

@@ -19,4 +19,7 @@ export function withClientRules(template: string): string {
 
 /** Undoes `withClientRules` in a template of pgcm's own. */
 export const withoutClientRules = (template: string): string =>
-  template.replace(SETTINGS, 'auth_type = scram-sha-256');
+  template.replace(
+    new RegExp(SETTINGS.split('\n').map(RegExp.escape).join('\r?\n')),
+    'auth_type = scram-sha-256',
+  );

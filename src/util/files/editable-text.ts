@@ -7,9 +7,14 @@ export interface EditableText {
   /** The line end to use for new lines. */
   readonly newline: '\n' | '\r\n';
   readonly encoding: 'UTF-8' | 'UTF-16';
-  /** Encodes a changed `text` like the original. Every part that was not changed gets its old bytes back. */
+  /**
+   * Encodes a changed `text` like the original. Every part that was not changed gets its old bytes back. If all lines
+   * ended with CRLF, so do the new ones.
+   */
   toBytes(text: string): Buffer;
 }
+
+const LONE_LF = /(?<!\r)\n/g;
 
 /** Accepts any bytes. `toBytes(text)` returns exactly these bytes. */
 export function editable(bytes: Buffer): EditableText {
@@ -19,12 +24,15 @@ export function editable(bytes: Buffer): EditableText {
   const whole = isWide ? inOrder(bytes).toString('utf16le') : decodeExactly(bytes);
   const bom = whole.startsWith('\uFEFF') ? '\uFEFF' : '';
   const text = whole.slice(bom.length);
+  const isAllCrlf = text.includes('\r\n') && text.search(LONE_LF) === -1;
   return {
     text,
     newline: text[text.indexOf('\n') - 1] === '\r' ? '\r\n' : '\n',
     encoding: isWide ? 'UTF-16' : 'UTF-8',
-    toBytes: (changed) =>
-      isWide ? inOrder(Buffer.from(bom + changed, 'utf16le')) : encodeExactly(bom + changed),
+    toBytes: (changed) => {
+      const content = bom + (isAllCrlf ? changed.replace(LONE_LF, '\r\n') : changed);
+      return isWide ? inOrder(Buffer.from(content, 'utf16le')) : encodeExactly(content);
+    },
   };
 }
 

@@ -65,6 +65,8 @@ export class SimulatedCluster {
   pauseProblem = '';
   /** The primary does not start with this setting. */
   primaryRejects = '';
+  /** A failover promotes this member as soon as it is back from a stop, before the planner sees it stream. */
+  promotedOnReturn = '';
   rival: Operation | undefined;
   turns = 0;
   resumedAt = Infinity;
@@ -174,6 +176,10 @@ export class SimulatedCluster {
     if (this.#cannotStart(member.name)) return;
     if (member.stopped > 0 && (member.stopped -= 1) === 0) {
       member.limit = Math.max(this.#configured(member), this.#member(this.#primary).limit);
+      if (member.name === this.promotedOnReturn) {
+        this.promotedOnReturn = '';
+        this.#promote(member.name);
+      }
     }
     const order = this.#operation.orders.find((one) => one.member === member.name);
     if (order === undefined || order.id === member.answer?.order) return;

@@ -87,6 +87,19 @@ describe('the planner of operations', () => {
     assert.equal(after('failed'), 'stopped');
   });
 
+  it('does not wait for the stream of a member that a failover has promoted', () => {
+    for (const [request, member, outcome] of [
+      [{ kind: 'rebuild', members: ['b'] }, 'b', 'rebuilt-and-promoted b'],
+      [{ kind: 'maintain', members: ['a'], flags: ['on'] }, 'a', 'maintenance-begun a'],
+      [{ kind: 'restart', members: ['c'] }, 'c', 'restart-complete c'],
+    ] as const) {
+      const cluster = Object.assign(new SimulatedCluster(), { promotedOnReturn: member });
+      assert.equal(coded(cluster.run(request)), outcome);
+      assert.deepEqual([cluster.promotedOnReturn, cluster.harms], ['', []]);
+      assert.ok(cluster.turns < 30, `${request.kind} took ${cluster.turns} turns`);
+    }
+  });
+
   it('does not begin an operation long after its time', () => {
     const cluster = new SimulatedCluster();
     cluster.late = 3_600_000;

@@ -49,10 +49,12 @@ export const maintain: Planner<'maintain'> = {
     untilMoved(world) ?? step(world, 'rejoin', movedOtherwise(world) ?? '', { spared: memberOf(world) }),
 
   // In maintenance, pgcm would not start the old primary again.
-  rejoin: (world) =>
-    streams(world, memberOf(world)) || stoodStill(world, [memberOf(world)]) >= LIMIT
+  rejoin(world) {
+    const member = memberOf(world);
+    return member === world.primary || streams(world, member) || stoodStill(world, [member]) >= LIMIT
       ? step(world, 'spare', '')
-      : wait(until('until-standby', memberOf(world)), [memberOf(world)]),
+      : wait(until('until-standby', member), [member]);
+  },
 
   spare(world) {
     const member = memberOf(world);

@@ -49,6 +49,7 @@ export const rebuild: Planner<'rebuild'> = {
 
   start(world) {
     const { spared } = world.operation;
+    if (spared === world.primary) return end('done', ended('rebuilt-and-promoted', spared));
     if (streams(world, spared)) return end('done', ended('rebuilt', spared));
     const { state, problem } = reportOf(world, spared) ?? {};
     // At first, the report may still say why the old data failed.

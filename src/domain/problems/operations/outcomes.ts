@@ -110,6 +110,7 @@ export const ended = problems({
   'rebuild-would-copy': (one: Rebuild, member) => [`pgcm would stop ${member}, ${one.discardsData ? 'give up its data, ' : ''}and copy ${one.usesBackup ? 'the newest backup' : `the data of ${one.source}`} to it. ${one.kept === undefined ? '' : `${one.kept.text}. These would be lost. `}${one.effect.text}`],
   'rebuild-member-promoted': (_, member) => [`${member} has become the primary, and keeps its data`],
   'rebuilt-does-not-start': ({ why }: Why, member) => [`${member} does not start: ${why.text}`],
+  'rebuilt-and-promoted': (_, member) => [`${member} is rebuilt, and has become the primary meanwhile`],
   rebuilt: (_, member) => [`${member} is rebuilt, and streams`],
 
   // reload:

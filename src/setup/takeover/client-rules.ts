@@ -4,6 +4,7 @@ import { places } from '../places.js';
 const SETTINGS = `; pgcm proxy copies the rules of pg_hba.conf to auth_hba_file. With another auth_type, clients could bypass them.
 auth_type = hba
 auth_hba_file = ${places.bouncerRules}`;
+const PLAIN = 'auth_type = scram-sha-256';
 
 /** Makes a template for pgbouncer.ini check the rules. */
 export function withClientRules(template: string): string {
@@ -19,7 +20,4 @@ export function withClientRules(template: string): string {
 
 /** Undoes `withClientRules` in a template of pgcm's own. */
 export const withoutClientRules = (template: string): string =>
-  template.replace(
-    new RegExp(SETTINGS.split('\n').map(RegExp.escape).join('\r?\n')),
-    'auth_type = scram-sha-256',
-  );
+  template.replace(SETTINGS, PLAIN).replace(SETTINGS.replaceAll('\n', '\r\n'), PLAIN);

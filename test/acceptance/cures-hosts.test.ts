@@ -73,6 +73,10 @@ journey.step(
   cures('manager-sees-no-primary', faults.primaryUnseen),
 );
 journey.step(
+  'advice for entitled members whose supervise is stopped',
+  cures('entitled-members-down', faults.entitledUnseen),
+);
+journey.step(
   'advice for hosts that return after a recovery',
   cures('lost-host-returned', faults.lostHostsReturn),
 );

@@ -41,7 +41,7 @@ export const untestedCures: Readonly<Record<string, readonly string[]>> = {
     wait-limit-below-pause would-fail-as-primary`),
   [ONLY_SHOWS]: codes(`
     archive-command-fails archive-has-gap archive-is-slow backups-are-off clock-behind-primary disk-has-fault
-    disk-writes-slowly endpoint-fails entitled-members-down etcd-reads-failed etcd-without-leader
+    disk-writes-slowly endpoint-fails etcd-reads-failed etcd-without-leader
     heartbeat-fails host-left-by-move inspection-incomplete inspection-unanswered inspection-unsupported
     member-being-repaired member-postgres-unusable member-report-outdated member-without-wal move-not-verified
     no-standby-promotable node-postgres-unhealthy operation-is-running pacemaker-constraints-block

@@ -241,6 +241,24 @@ describe('the status of a healthy cluster', () => {
     );
   });
 
+  it('does not point to a recovery while a standby streams from a primary whose pgcm is silent', async () => {
+    const members = healthyTopology().members.map((one) =>
+      one.name === 'pg03' ? one : { ...one, online: false, role: 'unknown' as const },
+    );
+    const topology = {
+      ...healthyTopology(),
+      members,
+      provenRoutes: true,
+      primary: { kind: 'none', why: '' },
+    } as const;
+    nodes['pg03'] = inspectionOf('pg03', { manager: { topology, obstacles: [], moves: [] } });
+    nodes['pg01'] = nodes['pg02'] = new PgcmError('unavailable', 'no connection');
+    const { findings } = await look(never, entitled);
+    const next = findings.find(({ kind }) => kind === 'nobody-entitled')?.wayOut ?? '';
+    assert.match(next, /systemctl restart pgcm-supervise/);
+    assert.doesNotMatch(next, /pgcm recover/);
+  });
+
   it('is not sure about a primary whose pgcm has just started', async () => {
     const members = healthyTopology().members.map((one) =>
       one.name === 'pg01' ? { ...one, role: 'stopped' as const } : one,

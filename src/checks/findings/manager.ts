@@ -14,7 +14,7 @@ import { withOneEtcdOutage } from '../circumstances/etcd-outage.js';
 import { mayServeUnseen, membersOf } from '../members.js';
 import type { Finding } from '../../domain/checks/finding.js';
 import { foreign, plainValues, UNCODED } from '../../domain/problems/problem.js';
-import { clusterFinding } from '../../domain/problems/switchover/cluster.js';
+import { clusterFinding, type Primaryless } from '../../domain/problems/switchover/cluster.js';
 import { nodeFinding } from '../../domain/problems/switchover/nodes.js';
 
 /** The problems that the cluster manager reports, such as a lost quorum, no primary, or two primaries. */
@@ -37,8 +37,11 @@ function primary(facts: Facts): readonly Finding[] {
   if (primaries.length > 1) return [clusterFinding('manager-sees-two-primaries', [], { members: primaries })];
   const found = topologyOf(facts)?.primary;
   if (primaries.length === 1 || found?.kind !== 'none') return [];
-  const values = { isNative: isNative(facts), mayServeUnseen: mayServeUnseen(membersOf(facts)) };
-  return [clusterFinding('manager-sees-no-primary', [], { why: foreign(found.why), ...values })];
+  return [clusterFinding('manager-sees-no-primary', [], { why: foreign(found.why), ...primaryless(facts) })];
+}
+
+function primaryless(facts: Facts): Primaryless {
+  return { isNative: isNative(facts), mayServeUnseen: mayServeUnseen(membersOf(facts)) };
 }
 
 /**
@@ -93,5 +96,5 @@ export function entitlementFindings(facts: Facts): readonly Finding[] {
   const names = [...reading.record.entitled.keys()].sort();
   const up = topology.members.filter(({ online, role }) => online && role !== 'stopped');
   if (up.some(({ name }) => names.includes(name))) return [];
-  return [clusterFinding('entitled-members-down', [], { members: names, isNative: isNative(facts) })];
+  return [clusterFinding('entitled-members-down', [], { members: names, ...primaryless(facts) })];
 }

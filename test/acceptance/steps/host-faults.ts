@@ -33,6 +33,17 @@ export async function primaryUnseen(hosts: Hosts): Promise<Fault> {
   return { site: asRoot(hosts, survivor, { ...DRY_RUN, on: [primary] }) };
 }
 
+/** Only the asynchronous standby is seen, and it still streams. */
+export async function entitledUnseen(hosts: Hosts): Promise<Fault> {
+  const { primary, sync, survivor } = await roles(hosts);
+  await Promise.all([primary, sync].map((name) => hosts.check(name, 'systemctl stop pgcm-supervise')));
+  return {
+    site: asRoot(hosts, survivor, { on: [primary] }),
+    release: () => hosts.check(sync, 'systemctl start pgcm-supervise'),
+    check: async () => assert.equal(await primaryOf(hosts), primary),
+  };
+}
+
 export async function proxyStopped(hosts: Hosts): Promise<Fault> {
   const { primary, survivor } = await roles(hosts);
   await hosts.check(survivor, 'systemctl stop pgcm-proxy');

@@ -16,11 +16,25 @@ export const describeHolder = ({ holder, key }: Pick<FoundLock, 'holder' | 'key'
     ? `an unidentified failover (probably started by pgsql-cluster-manager, key ${key})`
     : `${holderName(holder)} (on ${holder.host}, pid ${holder.pid}, since ${holder.since})`;
 
-function forNoPrimary(isNative: boolean, mayServeUnseen: boolean): string {
+export type Primaryless = Record<'isNative' | 'mayServeUnseen', boolean>;
+
+const FOR_UNSEEN_PRIMARY =
+  'a standby still streams, so the last primary may still take writes. Ask again after 10 s. Before you promote another member, run on the last primary: systemctl restart pgcm-supervise';
+
+function forNoPrimary({ isNative, mayServeUnseen }: Primaryless): string {
   if (!isNative) return 'check the status of the cluster manager to see what prevents a promotion';
   return mayServeUnseen
-    ? 'a standby still streams, so the last primary may still take writes. Ask again after 10 s. Before you promote another member, run on the last primary: systemctl restart pgcm-supervise'
+    ? FOR_UNSEEN_PRIMARY
     : 'pgcm status shows what each member waits for; see "The primary is lost" in docs/troubleshooting.md';
+}
+
+/** A recovery can lose commits, so it is not named while the primary may still serve. */
+function forNobodyEntitled({ isNative, mayServeUnseen }: Primaryless): string {
+  if (!isNative)
+    return 'start one of these members; if their disks are lost, see "All members that may be promoted are lost" in docs/troubleshooting.md';
+  return mayServeUnseen
+    ? FOR_UNSEEN_PRIMARY
+    : 'start one of these members. If they are lost for good, run on another member: pgcm recover --dry-run';
 }
 
 /** The URLs of the silent members. The host of an `unreached` one is up, and nothing shows that its etcd is stopped. */
@@ -57,11 +71,11 @@ export const clusterFinding = findings({
   'needs-upgrade': { 'record-needs-upgrade': ({ why }: Why) => [why.text, 'install the newer pgcm on that host, and restart its services'] },
   'unusable-record': { 'entitlement-unusable': ({ why }: { why: Problem | undefined }) => [`the primary cannot be moved or replaced: ${why?.text ?? 'etcd has no record of who may be promoted'}`, 'on the member whose data you want to keep (normally the primary), run: pgcm adopt NAME'] },
   'two-primaries': { 'manager-sees-two-primaries': ({ members }: Members) => [`more than one member is primary: ${members.join(', ')}`, 'stop all applications that write; then find out which member has the right data'] },
-  'no-primary': { 'manager-sees-no-primary': ({ why, isNative, mayServeUnseen }: { why: ForeignText; isNative: boolean; mayServeUnseen: boolean }) => [`there is no primary: ${why.text}`, forNoPrimary(isNative, mayServeUnseen)] },
+  'no-primary': { 'manager-sees-no-primary': (v: Primaryless & { why: ForeignText }) => [`there is no primary: ${v.why.text}`, forNoPrimary(v)] },
   'nobody-entitled': {
-    'entitled-members-down': ({ members, isNative }: Members & { isNative: boolean }) => [
-      `no running member can be promoted without the loss of acknowledged commits; only these members have every acknowledged commit: ${members.join(', ')}`,
-      isNative ? 'start one of these members. If they are lost for good, run on another member: pgcm recover --dry-run' : 'start one of these members; if their disks are lost, see "All members that may be promoted are lost" in docs/troubleshooting.md',
+    'entitled-members-down': (v: Primaryless & Members) => [
+      `no running member can be promoted without the loss of acknowledged commits; only these members have every acknowledged commit: ${v.members.join(', ')}`,
+      forNobodyEntitled(v),
     ],
   },
   'leftover-move': { 'leftover-move': ({ run }: { run: string }) => [`the cluster manager still has a request to move the primary, left by switchover ${run}`, 'pgcm supervise removes this request, usually within 15s; to remove it now, run: pgcm cleanup'] },

@@ -60,6 +60,9 @@ export async function forget({ name, etcd, isExternalEtcd, log, signal }: LeaveO
   const isRemoved = async (): Promise<boolean> => {
     const member = (await admin.members(signal)).find((one) => one.name === name);
     if (member !== undefined) await admin.remove(member, signal);
+    // etcd serves nothing for some seconds while it closes its connections to a dead member. The removal is complete
+    // only when a read works again, so that the next step does not fail.
+    await hostStore({ etcd, log }).read(signal);
     return true;
   };
   // Retry, because etcd refuses to remove members for a few seconds after any etcd member has started.

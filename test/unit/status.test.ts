@@ -241,7 +241,7 @@ describe('the status of a healthy cluster', () => {
     );
   });
 
-  it('does not point to a recovery while a standby streams from a primary whose pgcm is silent', async () => {
+  it('knows that a primary whose pgcm is silent may still serve, while a standby streams from it', async () => {
     const members = healthyTopology().members.map((one) =>
       one.name === 'pg03' ? one : { ...one, online: false, role: 'unknown' as const },
     );
@@ -254,9 +254,7 @@ describe('the status of a healthy cluster', () => {
     nodes['pg03'] = inspectionOf('pg03', { manager: { topology, obstacles: [], moves: [] } });
     nodes['pg01'] = nodes['pg02'] = new PgcmError('unavailable', 'no connection');
     const { findings } = await look(never, entitled);
-    const next = findings.find(({ kind }) => kind === 'nobody-entitled')?.wayOut ?? '';
-    assert.match(next, /systemctl restart pgcm-supervise/);
-    assert.doesNotMatch(next, /pgcm recover/);
+    assert.equal(findings.find(({ kind }) => kind === 'nobody-entitled')?.values['mayServeUnseen'], true);
   });
 
   it('is not sure about a primary whose pgcm has just started', async () => {

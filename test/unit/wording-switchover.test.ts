@@ -54,6 +54,8 @@ const rows: readonly (readonly [Problem, RegExp])[] = [
   [node('node-postgres-unhealthy', 'pg01', { error, server: 'running' }), /docs\/manual-setup\.md.*postgres-user/],
   [node('spare-host-down', 'pg03', { endpoint: 'a:1', isNative: true }), /run: pgcm remove pg03$/],
   [node('spare-host-down', 'pg03', { endpoint: 'a:1', isNative: false }), /\| start this host$/],
+  [cluster('entitled-members-down', [], { members: ['pg01'], isNative: true, mayServeUnseen: true }), /^(?!.*pgcm recover).*systemctl restart pgcm-supervise$/],
+  [cluster('entitled-members-down', [], { members: ['pg01'], isNative: true, mayServeUnseen: false }), /pgcm recover --dry-run$/],
   [cluster('failover-lock-held', [], { holder: undefined, key: 'k' }), /pgsql-cluster-manager.*expires after 60s/],
   [cluster('failover-lock-held', [], { holder: { id: 'x', host: 'ops1', pid: 7, since: 'noon' }, key: 'k' }), /x \(on ops1, pid 7, since noon.*expires after 10s/],
   [node('node-not-inspected', 'pg01', { error, isTooOld: false }), /is safe: why \|/],

@@ -14,7 +14,7 @@ import { eventually } from '../support/eventually.js';
 import { nextSector, spoil, type Sector } from './bad-sector.js';
 import type { Member } from './server-member.js';
 import { disconnect, diverge, Members, startAsStandbyOf } from './server-members.js';
-import { becomeServerUser } from './server-process.js';
+import { becomeServerUser, serverFolder } from './server-process.js';
 import { WalFiles } from '../../src/operations/recovery/wal-files.js';
 import { accountFor } from '../../src/operations/recovery/lost-data.js';
 import { commits } from '../fakes/own-wal.js';
@@ -23,7 +23,7 @@ import { isHarmless } from '../../src/domain/replication/recovery.js';
 import { historyName } from '../../src/adapters/postgres/wal/timeline-history.js';
 import { lookAtData, requireRejoinPermit } from '../../src/operations/recovery/own-data.js';
 import { hasWal } from '../../src/adapters/postgres/promotion/recovery.js';
-import { dumpCommand } from '../../src/cli/recovery/salvage.js';
+import { rowCommands } from '../../src/cli/recovery/salvage-steps.js';
 import { BINARIES } from './binaries.js';
 
 becomeServerUser();
@@ -362,23 +362,43 @@ describe("what a member's files say about its WAL", () => {
     assert.match(await doubtAbout(next, old), /has run as a primary/);
   });
 
-  it('the dump of pgcm salvage brings rows back, and sets no sequence back', async () => {
-    const { old } = await members.startPair();
-    await old.ask('CREATE TABLE orders (id serial PRIMARY KEY, n int GENERATED ALWAYS AS IDENTITY)');
-    await old.ask('INSERT INTO orders DEFAULT VALUES');
-    const { socketDir, port, user } = old.options.local;
-    const address = `-h ${socketDir} -p ${port} -U ${user}`;
-    const run = (command: string, input = ''): string =>
-      execFileSync('sh', ['-c', command], { input, encoding: 'utf8', env: { PATH: `${BINARIES}:/usr/bin` } });
-    const dump = run(dumpCommand(address).replace('TABLE DATABASE', 'orders postgres'));
-    for (const sql of ['INSERT INTO orders DEFAULT VALUES', 'DELETE FROM orders WHERE id = 1'])
-      await old.ask(sql);
-    run(`psql -X -v ON_ERROR_STOP=1 ${address} postgres`, dump);
-    await old.ask('INSERT INTO orders DEFAULT VALUES');
+  it('the commands of pgcm salvage skip no lost row, repeat no kept one, and set no sequence back', async (t) => {
+    const { old, next } = await members.startPair();
+    await old.ask(`CREATE TABLE orders (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, note text);
+      CREATE TABLE notes (note text, size int GENERATED ALWAYS AS (length(note)) STORED);
+      INSERT INTO orders (note) VALUES ('kept'), ('before'); INSERT INTO notes VALUES ('twice'), ('once')`);
+    await next.catchesUpWith(old);
+    await disconnect(next);
+    await next.promote();
+    await old.ask(`INSERT INTO orders (note) VALUES ('free key'); UPDATE orders SET note = 'after' WHERE id = 2;
+      SELECT setval('orders_id_seq', 99); INSERT INTO orders (note) VALUES ('taken key');
+      INSERT INTO notes VALUES ('twice'), (E'\\\\.\\nü'), (NULL)`);
+    await next.ask(`SELECT setval('orders_id_seq', 99); INSERT INTO orders (note) VALUES ('new'), ('newer')`);
+
+    const folder = serverFolder('salvage');
+    t.after(() => folder.remove());
+    const psql = ({ options: { local } }: Member): string =>
+      `${BINARIES}/psql -X -h ${local.socketDir} -p ${local.port} -U ${local.user}`;
+    const { save, compare, load } = rowCommands(psql(old), psql(next));
+    const run = (table: string, ...commands: string[]): string => {
+      const line = commands.join(' && ').replaceAll('TABLE', table).replaceAll('DATABASE', 'postgres');
+      return execFileSync('sh', ['-c', line], { cwd: folder.path, encoding: 'utf8', stdio: 'pipe' });
+    };
+    const rows = (member: Member, table: string): Promise<unknown> =>
+      member.ask(`SELECT string_agg(r::text, ' ' ORDER BY r) FROM ${table} r`);
+
+    run('notes', save, compare, load);
+    assert.equal(await rows(next, 'notes'), await rows(old, 'notes'));
+
+    assert.equal(run('orders', save, compare, 'cat TABLE.lost'), '100\ttaken key\n2\tafter\n3\tfree key\n');
+    assert.throws(() => run('orders', load), /duplicate key[^]*line 1/);
+    run('orders', "sed -i '/^2\\t/d; s/^100/4/' TABLE.lost", load);
+    await next.ask(`INSERT INTO orders (note) VALUES ('last')`);
     assert.equal(
-      await old.ask(`SELECT string_agg(id || '/' || n, ' ' ORDER BY id) FROM orders`),
-      '1/1 2/2 3/3',
+      await rows(next, 'orders'),
+      '(1,kept) (2,before) (3,"free key") (4,"taken key") (100,new) (101,newer) (102,last)',
     );
+    assert.throws(() => run('orders', 'rm TABLE.old', compare), /orders\.old/);
   });
 
   it('a member that keeps commits archives none of its WAL, even with archive_mode = always', async () => {

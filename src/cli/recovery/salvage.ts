@@ -5,11 +5,11 @@ import { describeLostCommits } from '../../domain/replication/recovery.js';
 import { ownLoss } from '../../operations/recovery/installed.js';
 import { accountFor, openReadOnly } from '../../operations/recovery/lost-data.js';
 import { keptCommitsFile } from '../../operations/recovery/own-wal.js';
-import { shellWord } from '../../util/text/shell-word.js';
 import { becomeOwner } from '../backup/into.js';
 import type { Command } from '../context.js';
 import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { refusing } from './commands.js';
+import { salvageSteps } from './salvage-steps.js';
 import { memberNotices } from '../../daemons/supervise/recovery.js';
 import { requireRoot } from '../setup/setup.js';
 import { describeAccess } from '../../domain/problems/members/access.js';
@@ -24,7 +24,7 @@ export const run: Command<'salvage'> = ({ config, log, signal, stdout, stderr })
       await becomeOwner(undefined, signal);
       stdout.write(`${describeLostCommits(kept)}.\n`);
       await requireReplayed(options, signal);
-      stdout.write(howToRead(kept.name, config['postgres-socket-dir'], options.local.port));
+      stdout.write(salvageSteps(kept.name, options.local, options.local));
       return;
     }
     if (lost === undefined)
@@ -35,23 +35,8 @@ export const run: Command<'salvage'> = ({ config, log, signal, stdout, stderr })
     await becomeOwner(undefined, signal);
     stdout.write(`${describeLostCommits(await accountFor(options, lost, signal))}.\n`);
     const server = await openReadOnly(options, signal);
-    stdout.write(howToRead(lost.name, server.folder, server.local.port));
+    stdout.write(salvageSteps(lost.name, server.local, options.local));
   });
-
-/** pg_dump has no option that leaves out the setval of a table's sequences, which would set them back in the cluster. */
-export const dumpCommand = (address: string): string =>
-  `pg_dump ${address} -a --inserts --on-conflict-do-nothing -t TABLE DATABASE | sed '/^-- Name: .*; Type: SEQUENCE SET;/,/^SELECT/d'`;
-
-function howToRead(name: string, socket: string, port: number): string {
-  const address = `-h ${shellWord(socket)} -p ${port}`;
-  const as = 'runuser -u postgres -- env -C /';
-  return `A read-only server has the data of ${name}. The cluster is unchanged.
-
-Connect:      ${as} psql ${address} DATABASE
-Get the rows: ${as} ${dumpCommand(address)}
-Afterwards:   pgcm rejoin
-`;
-}
 
 /** A member that keeps commits runs as a standby that follows nobody. Its last commits show only after the replay. */
 async function requireReplayed({ local, member }: ServerOptions, signal: AbortSignal): Promise<void> {

@@ -7,7 +7,7 @@ import { eventually } from '../../support/eventually.js';
 import { asRoot } from '../advice-site.js';
 import { sql, untilWell } from '../installed-cluster.js';
 import { whileWriting } from '../journey.js';
-import { direct, insert, patient, roles, untilStatus, untilWritten } from '../recovery.js';
+import { insert, patient, roles, untilStatus, untilWritten } from '../recovery.js';
 
 /** Both entitled members lose their power, and `victim` returns without its last 20 commits. */
 async function revert(
@@ -76,8 +76,10 @@ export async function returnAlone(hosts: Hosts): Promise<Fault> {
   await eventually(namesBoth, { limit: 120_000, every: 1_000 });
 
   const said = await hosts.check(other, 'until pgcm salvage; do sleep 1; done', patient);
-  const dump = /^Get the rows: +(.*)$/m.exec(said)?.[1] ?? 'false';
-  await direct(hosts, victim, await hosts.check(other, dump.replace('TABLE DATABASE', 't app')));
+  const steps = said.replaceAll('TABLE', 't').replaceAll('DATABASE', 'app');
+  const [save = 'false', ...onPrimary] = steps.match(/cd \/root .*/g) ?? [];
+  await hosts.check(victim, 'cat >/root/t.old', { input: await hosts.check(other, `${save} && cat t.old`) });
+  for (const command of onPrimary) await hosts.check(victim, command);
   assert.equal(await rowsOf(hosts, 'late'), '20');
   assert.equal((await hosts.run(other, 'pgcm rejoin')).status, 3);
   await hosts.check(survivor, 'pgcm rejoin --yes', patient);

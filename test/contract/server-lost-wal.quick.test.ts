@@ -390,15 +390,23 @@ describe("what a member's files say about its WAL", () => {
     run('notes', save, compare, load);
     assert.equal(await rows(next, 'notes'), await rows(old, 'notes'));
 
-    assert.equal(run('orders', save, compare, 'cat TABLE.lost'), '100\ttaken key\n2\tafter\n3\tfree key\n');
+    run('orders', save);
+    // Neither a save that fails, nor one of another database, replaces those rows.
+    assert.throws(() => run('orders', rowCommands('false', 'false').save));
+    execFileSync('sh', ['-c', `${psql(old)} -c 'CREATE TABLE orders ()' template1`]);
+    run('orders', save.replaceAll('DATABASE', 'template1'));
+    assert.equal(
+      run('orders', compare, 'cat DATABASE.TABLE.lost'),
+      '100\ttaken key\n2\tafter\n3\tfree key\n',
+    );
     assert.throws(() => run('orders', load), /duplicate key[^]*line 1/);
-    run('orders', "sed -i '/^2\\t/d; s/^100/4/' TABLE.lost", load);
+    run('orders', "sed -i '/^2\\t/d; s/^100/4/' DATABASE.TABLE.lost", load);
     await next.ask(`INSERT INTO orders (note) VALUES ('last')`);
     assert.equal(
       await rows(next, 'orders'),
       '(1,kept) (2,before) (3,"free key") (4,"taken key") (100,new) (101,newer) (102,last)',
     );
-    assert.throws(() => run('orders', 'rm TABLE.old', compare), /orders\.old/);
+    assert.throws(() => run('orders', 'rm DATABASE.TABLE.old', compare), /orders\.old/);
   });
 
   it('a member that keeps commits archives none of its WAL, even with archive_mode = always', async () => {

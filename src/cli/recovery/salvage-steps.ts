@@ -12,11 +12,13 @@ export interface Socket {
  */
 export function rowCommands(old: string, primary: string): Record<'save' | 'compare' | 'load', string> {
   const copy = (direction: string): string => `-c 'COPY TABLE ${direction}' DATABASE`;
-  const sorted = 'sort -o TABLE.old TABLE.old && sort -o TABLE.new TABLE.new';
+  const file = 'DATABASE.TABLE';
+  const sorted = `sort -o ${file}.old ${file}.old && sort -o ${file}.new ${file}.new`;
   return {
-    save: `${old} ${copy('TO STDOUT')} >TABLE.old`,
-    compare: `${primary} ${copy('TO STDOUT')} >TABLE.new && (export LC_ALL=C; ${sorted} && comm -23 TABLE.old TABLE.new >TABLE.lost)`,
-    load: `${primary} ${copy('FROM STDIN')} <TABLE.lost`,
+    // A save that fails must not replace an earlier one, which may be the only copy.
+    save: `${old} ${copy('TO STDOUT')} >${file}.part && mv ${file}.part ${file}.old`,
+    compare: `${primary} ${copy('TO STDOUT')} >${file}.new && (export LC_ALL=C; ${sorted} && comm -23 ${file}.old ${file}.new >${file}.lost)`,
+    load: `${primary} ${copy('FROM STDIN')} <${file}.lost`,
   };
 }
 
@@ -29,12 +31,13 @@ export function salvageSteps(name: string, old: Socket, primary: Socket): string
 
 Connect: ${psql(old)} DATABASE
 
-For each table that the lost commits changed:
-1. Here, save its rows. Then copy the file to /root on the primary.
+Repeat these steps for each table that the lost commits changed. They need free space of three times its size:
+if /root or /tmp lacks that, use a private directory on another disk, and set TMPDIR to it.
+1. Here, save its rows. Then copy DATABASE.TABLE.old to /root on the primary.
      cd /root && ${save}
 2. On the primary, list the rows that the cluster lacks, or has with other values.
      cd /root && ${compare}
-3. Delete from TABLE.lost the rows that were deleted or changed on purpose since, and load the rest.
+3. Delete from DATABASE.TABLE.lost the rows that were deleted or changed on purpose since, and load the rest.
    If a key is taken, nothing is loaded, and the error names the line: give it a new key, or update that row yourself.
      cd /root && ${load}
 

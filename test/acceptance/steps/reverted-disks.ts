@@ -78,7 +78,9 @@ export async function returnAlone(hosts: Hosts): Promise<Fault> {
   const said = await hosts.check(other, 'until pgcm salvage; do sleep 1; done', patient);
   const steps = said.replaceAll('TABLE', 't').replaceAll('DATABASE', 'app');
   const [save = 'false', ...onPrimary] = steps.match(/cd \/root .*/g) ?? [];
-  await hosts.check(victim, 'cat >/root/t.old', { input: await hosts.check(other, `${save} && cat t.old`) });
+  await hosts.check(victim, 'cat >/root/app.t.old', {
+    input: await hosts.check(other, `${save} && cat app.t.old`),
+  });
   for (const command of onPrimary) await hosts.check(victim, command);
   assert.equal(await rowsOf(hosts, 'late'), '20');
   assert.equal((await hosts.run(other, 'pgcm rejoin')).status, 3);

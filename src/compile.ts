@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { cacheFolder, useCompileCache } from './util/compile-cache.js';
 
 /** To load one of these would run it. */
-const PROGRAMS = ['main.js', 'compile.js', 'web-collector.js'];
+const PROGRAMS = ['main.js', 'compile.js', 'relay.js', 'web-collector.js'];
 
 const program = import.meta.dirname;
 process.umask(0o022);

@@ -9,9 +9,12 @@ if (Number.parseInt(process.versions.node, 10) < 26) {
   process.exit(1);
 }
 
-// The daemons change V8's flags, and no entry of the cache fits those.
-if (!process.argv.some((word) => word === 'supervise' || word === 'proxy'))
-  useCompileCache(import.meta.dirname);
-
-const { runProcess } = await import('./process.js');
-process.exit(await runProcess());
+if (process.argv.length === 3 && process.argv[2] === 'relay') {
+  await import(new URL('relay.js', import.meta.url).href);
+} else {
+  // The daemons change V8's flags, and no entry of the cache fits those.
+  if (!process.argv.some((word) => word === 'supervise' || word === 'proxy'))
+    useCompileCache(import.meta.dirname);
+  const { runProcess } = await import('./process.js');
+  process.exit(await runProcess());
+}

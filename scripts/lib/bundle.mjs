@@ -82,6 +82,14 @@ const { output } = await build({
     },
   },
 });
+await build({
+  cwd: checkout,
+  input: 'dist/src/relay.js',
+  platform: 'node',
+  plugins: [lazyBuiltins],
+  logLevel: 'warn',
+  output: { file: join(target, 'relay.js') },
+});
 const protos = { etcd: 'node_modules/etcd3/proto/rpc.proto', failover: 'proto/failover.proto' };
 for (const [name, path] of Object.entries(protos))
   writeFileSync(join(target, `${name}.proto.json`), JSON.stringify(describeProto(inRepository(path))));

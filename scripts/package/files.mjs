@@ -108,10 +108,10 @@ export function addControl(root, { version, architecture, depends, recommends, p
 /**
  * Lists systemd units for the maintainer scripts. `services` are the units that run pgcm: a package upgrade restarts
  * them, and a package removal stops them. `triggers` are the sockets and timers that start these services. Services
- * that run other programs, such as etcd, are in neither list.
+ * that run other programs, such as etcd, are in neither list. Nor is the relay, whose end would close all sessions.
  */
 function ownUnits() {
-  const names = readdirSync(inRepository('systemd'));
+  const names = readdirSync(inRepository('systemd')).filter((name) => !name.startsWith('pgcm-relay.'));
   const runsPgcm = (name) =>
     /^ExecStart=\/usr\/bin\/pgcm /m.test(readFileSync(inRepository('systemd', name), 'utf8'));
   return {

@@ -18,6 +18,7 @@ const layers = {
   'adapters/pgbackrest': ['adapters/postgres'],
   'adapters/pgbouncer': ['adapters/templates'],
   'adapters/postgres': [],
+  'adapters/relay': [],
   'adapters/telemetry': [],
   'adapters/templates': [],
   managers: ['member'],

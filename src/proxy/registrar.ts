@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Bouncer, PauseScope } from '../domain/routing/bouncer.js';
 import type { ShutOut } from '../domain/routing/client-names.js';
 import type { EndpointState, ProxyBackends } from '../domain/routing/endpoints.js';
+import type { RelayState } from '../domain/routing/relay.js';
 import type { HoldState } from '../domain/routing/hold.js';
 import type { Registration } from '../domain/stores.js';
 import type { ProxyHold, ProxyPause, ProxyState, ProxyWaits } from '../domain/cluster/switchover.js';
@@ -44,6 +45,7 @@ export interface RegistrarOptions {
   readonly follows: () => PauseScope;
   readonly endpoints?: readonly Latest<EndpointState>[];
   readonly backends?: { readonly [Kind in keyof ProxyBackends]: Latest<readonly number[]> | undefined };
+  readonly relay?: Latest<RelayState | undefined> | undefined;
   /** One for each pooled PgBouncer. */
   readonly mostPooled?: readonly Latest<number | undefined>[];
   /** One for each endpoint. */
@@ -184,6 +186,7 @@ export class Registrar implements Service {
             this.#options.awaitsRoles,
             this.#options.loginsRevision,
             this.#options.pools,
+            this.#options.relay,
           ].filter((one) => one !== undefined),
           hold,
           this.#inspections,
@@ -191,7 +194,7 @@ export class Registrar implements Service {
           this.#listen,
           this.#packetRuleError,
           ...endpoints,
-          ...[backends?.pooled, backends?.sessions, pooledTools, rehearsal].filter(
+          ...[backends?.pooled, backends?.sessions, backends?.carried, pooledTools, rehearsal].filter(
             (latest) => latest !== undefined,
           ),
         ],
@@ -212,7 +215,7 @@ export class Registrar implements Service {
         routes.states,
         routes.verified,
         hold,
-        ...(rehearsal ? [rehearsal] : []),
+        ...[rehearsal, this.#options.backends?.carried].filter((one) => one !== undefined),
       ],
       isUrgent: () => {
         mostWaiting = Math.max(mostWaiting, pauses.status.value.clientsWaiting);
@@ -227,9 +230,16 @@ export class Registrar implements Service {
     registration.set(this.#published);
   }
 
-  #hasNewBackends({ backends, pause }: ProxyState): boolean {
-    if (pause.kind === 'paused' || isDeepStrictEqual(backends, this.#published?.backends)) return false;
-    return this.#backendWrites.take(monotonic());
+  #hasNewBackends(state: ProxyState): boolean {
+    const { backends, pause } = state;
+    if (pause.kind === 'paused') return this.#hasReadSessions(state);
+    return !isDeepStrictEqual(backends, this.#published?.backends) && this.#backendWrites.take(monotonic());
+  }
+
+  /** A switchover waits for the sessions that the relay had not read when the pause was confirmed. */
+  #hasReadSessions({ backends, pause }: ProxyState): boolean {
+    const before = this.#published?.backends?.carried ?? [];
+    return pause.kind === 'paused' && (backends?.carried?.length ?? 0) < before.length;
   }
 
   #hasNewUse({ databases, pause }: ProxyState): boolean {
@@ -242,8 +252,10 @@ export class Registrar implements Service {
    * Whether this state must be published immediately. `pgcm failover` waits to hear that clients were paused or
    * resumed, and for the results of its rehearsal. Other changes are not urgent.
    */
-  #isUrgent({ pause, rehearsal }: ProxyState): boolean {
+  #isUrgent(state: ProxyState): boolean {
+    const { pause, rehearsal } = state;
     const before = this.#published;
+    if (this.#hasReadSessions(state)) return true;
     return !isDeepStrictEqual(pause, before?.pause) || rehearsal?.answers !== before?.rehearsal?.answers;
   }
 
@@ -264,6 +276,8 @@ export class Registrar implements Service {
     const waiting = inspections.reduce((sum, { clientsWaiting }) => sum + clientsWaiting, 0);
     const pooled = sorted(backends?.pooled);
     const sessions = sorted(backends?.sessions);
+    const carried = sorted(backends?.carried);
+    const relay = this.#options.relay?.value;
     const pooledTools = this.#options.pooledTools?.value ?? [];
     const most = this.#options.mostPooled?.flatMap(({ value }) => value ?? []) ?? [];
     const slowQueues = this.#options.slowQueues?.flatMap(({ value }) => value ?? []) ?? [];
@@ -286,7 +300,10 @@ export class Registrar implements Service {
       waits: requests.waits.value,
       bouncers: inspections.map(({ inspection }) => inspection),
       ...(endpoints.length > 0 ? { endpoints: endpoints.map(({ value }) => value) } : {}),
-      ...(pooled.length + sessions.length > 0 ? { backends: { pooled, sessions } } : {}),
+      ...(pooled.length + sessions.length + carried.length > 0 && {
+        backends: { pooled, sessions, ...(carried.length > 0 && { carried }) },
+      }),
+      ...(relay && { relay }),
       ...(slowQueues.length > 0 ? { slowQueues } : {}),
       ...(this.#options.pools && { pools: this.#options.pools.value }),
       ...loadOf(this.#options.loads ?? []),

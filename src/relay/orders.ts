@@ -1,3 +1,4 @@
+import type { SetKeepAliveOptions } from 'node:net';
 import type { Milliseconds } from '../domain/time.js';
 import type { ObstacleReason } from './obstacle.js';
 import type { RelayTarget, RelayTls } from './wire/connect.js';
@@ -17,6 +18,7 @@ export interface RelayOrders {
   /** How long a session waits for a server that takes it. */
   readonly patience: Milliseconds;
   readonly tls: RelayTls;
+  readonly keepAlive?: SetKeepAliveOptions;
   /** The entries of PgBouncer's list of users, as bytes. */
   readonly secrets: ReadonlyMap<string, string>;
 }
@@ -29,6 +31,8 @@ export interface RelaySessionSummary {
   readonly application: string;
   readonly server: RelayTarget | undefined;
   readonly pid: number | undefined;
+  /** The local port of the connection to its backend, which is `client_port` in pg_stat_activity. */
+  readonly port: number | undefined;
   /** `held` means that its state has been read, and that its backend may go. */
   readonly activity: 'idle' | 'busy' | 'held';
   readonly moves: number;

@@ -1,6 +1,8 @@
 import { once } from 'node:events';
-import { createServer, type Socket } from 'node:net';
+import { createServer, type ListenOptions, type Socket } from 'node:net';
 import { setImmediate, setTimeout as delay } from 'node:timers/promises';
+import { groupsOf } from '../domain/groups.js';
+import type { LaneQueue } from '../domain/routing/relay.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/time/clock.js';
 import { LOGIN_TIMEOUT } from './carrier.js';
@@ -28,7 +30,8 @@ const NO_ORDERS: RelayOrders = {
 
 export interface RelayReport {
   readonly sessions: readonly RelaySessionSummary[];
-  /** The latest sessions that the relay has closed. */
+  /** This and `closed` count from the start of the last pause. */
+  readonly carried: number;
   readonly closed: readonly RelaySessionSummary[];
 }
 
@@ -43,13 +46,19 @@ export class SessionRelay implements SessionHome {
   readonly #jobs: (() => Promise<unknown>)[] = [];
   readonly #watchers = new Set<() => void>();
   #running = 0;
+  #carried = 0;
+  #connections = 0;
   #lastId = 0;
   #pauseTimer: NodeJS.Timeout | undefined;
   #drainTimer: NodeJS.Timeout | undefined;
   #drainEnd: Milliseconds = 0;
 
-  async listen(path: string): Promise<void> {
-    await once(this.#server.listen({ path, backlog: 4_096 }), 'listening');
+  get isUnused(): boolean {
+    return this.#connections === 0;
+  }
+
+  async listen(socket: string | ListenOptions | { readonly fd: number }): Promise<void> {
+    await once(this.#server.listen(socket, 4_096), 'listening');
     // For example, no file is left for a new connection. The others must go on.
     this.#server.on('error', () => undefined);
   }
@@ -64,6 +73,7 @@ export class SessionRelay implements SessionHome {
 
   obey(orders: RelayOrders): void {
     const { next, servers } = this.orders;
+    if (!this.isPaused && orders.pauseFor !== undefined) this.#carried = this.#closed.length = 0;
     this.orders = orders;
     this.isPaused = orders.pauseFor !== undefined;
     clearTimeout(this.#pauseTimer);
@@ -88,12 +98,26 @@ export class SessionRelay implements SessionHome {
   }
 
   /** Waits until the orders and surveys so far are carried out. @returns false if the signal came first */
-  async settled(signal: AbortSignal): Promise<boolean> {
+  settled(signal: AbortSignal): Promise<boolean> {
+    return this.#untilNo(({ isUnsettled }) => isUnsettled, signal);
+  }
+
+  /** Like `settled`, but `limit` counts only for the clients' transactions. The relay's own work goes on. */
+  async rested(limit: Milliseconds, signal: AbortSignal): Promise<boolean> {
+    const late = new AbortController();
+    const timer = setTimeout(() => late.abort(), limit);
+    await this.settled(AbortSignal.any([signal, late.signal]));
+    clearTimeout(timer);
+    await this.#untilNo(({ work }) => work !== undefined, signal);
+    return this.settled(AbortSignal.abort());
+  }
+
+  async #untilNo(isAwaited: (session: RelaySession) => boolean, signal: AbortSignal): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>();
     const check = (): void => {
       // A pause does not wait for early logins.
       const isBusy = !this.isPaused && this.#running > 0;
-      if (!isBusy && !this.#sessions.values().some(({ isUnsettled }) => isUnsettled)) resolve(true);
+      if (!isBusy && !this.#sessions.values().some(isAwaited)) resolve(true);
       else if (signal.aborted) resolve(false);
     };
     this.#watchers.add(check);
@@ -109,7 +133,23 @@ export class SessionRelay implements SessionHome {
     const sessions = [...this.#sessions]
       .map(({ summary }) => summary)
       .sort((one, other) => one.id - other.id);
-    return { sessions, closed: [...this.#closed] };
+    return { sessions, carried: this.#carried, closed: [...this.#closed] };
+  }
+
+  queues(): readonly LaneQueue[] {
+    const waiting = [...this.#sessions].flatMap(({ waitingSince: since, summary }) =>
+      since === undefined ? [] : { since, user: summary.user, database: summary.database },
+    );
+    return groupsOf(waiting, ({ user, database }) => [user, database]).map((all) => ({
+      user: all[0].user,
+      database: all[0].database,
+      clients: all.length,
+      longestWait: monotonic() - Math.min(...all.map(({ since }) => since)),
+    }));
+  }
+
+  carried(): void {
+    this.#carried += 1;
   }
 
   later(work: () => Promise<unknown>): void {
@@ -146,6 +186,8 @@ export class SessionRelay implements SessionHome {
 
   /** Reads the first message, which has no type. */
   #greet(client: Socket, id: number): void {
+    this.#connections += 1;
+    client.once('close', () => (this.#connections -= 1));
     let bytes = Buffer.alloc(0);
     const timer = setTimeout(() => client.destroy(), LOGIN_TIMEOUT).unref();
     const onData = (chunk: Buffer): void => {

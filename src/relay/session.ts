@@ -27,6 +27,7 @@ export interface SessionHome {
   /** Runs work for which no client waits, a few at a time. */
   later(work: () => Promise<unknown>): void;
   changed(): void;
+  carried(): void;
   closed(session: RelaySession, obstacle: CarryObstacle | undefined): void;
 }
 
@@ -51,6 +52,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
   #backend: Backend | undefined;
   /** What the client has sent, and no server has seen. Its socket is paused meanwhile. */
   #waiting: Buffer[] = [];
+  #waitingSince: Milliseconds = 0;
   /** The ParameterStatus values that the client has. Undefined unless the session is held. */
   #told: ReadonlyMap<string, string> | undefined;
   /** It is valid until the client's next message. */
@@ -91,6 +93,11 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
     return this.#work;
   }
 
+  /** Since when the relay has held its client's message back. */
+  get waitingSince(): Milliseconds | undefined {
+    return this.#waiting.length > 0 ? this.#waitingSince : undefined;
+  }
+
   /** Whether a pause or a survey still waits for it. */
   get isUnsettled(): boolean {
     return this.#work !== undefined || (this.#backend !== undefined && this.#needsReading);
@@ -106,6 +113,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
       application: this.#backend?.parameters.get('application_name') ?? '',
       server: this.#backend?.server,
       pid: this.#backend?.isOpen === true ? this.#backend.pid : undefined,
+      port: this.#backend?.isOpen === true ? this.#backend.socket.localPort : undefined,
       activity: isHeld ? 'held' : this.#isIdle ? 'idle' : 'busy',
       moves: this.#moves,
       obstacle: obstacle && { reason: obstacle.reason, detail: obstacle.detail },
@@ -204,7 +212,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
       this.#send(chunk);
       return;
     }
-    this.#waiting.push(chunk);
+    if (this.#waiting.push(chunk) === 1) this.#waitingSince = monotonic();
     this.#client.pause();
     this.#advance();
   }
@@ -363,6 +371,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
     }
     this.#backend = backend;
     backend.owner = this;
+    backend.socket.setKeepAlive({ enable: true, ...this.#home.orders.keepAlive });
     backend.socket.on('drain', () => this.#advance());
   }
 
@@ -448,6 +457,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
       this.#failingSince = undefined;
       this.#isAdrift = false;
       this.#moves += 1;
+      this.#home.carried();
     } catch (error) {
       if (obstacleOf(error).reason !== 'server-lost' || monotonic() - since > orders.patience) throw error;
       await sleep(RETRY, (attempt?.stop ?? new AbortController()).signal);

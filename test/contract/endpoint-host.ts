@@ -1,8 +1,11 @@
-import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client, type ClientConfig } from 'pg';
 import { endpointsOf } from '../../src/daemons/proxy/endpoints.js';
 import { poolFeed } from '../../src/daemons/proxy/pools.js';
+import { relayOf, type WiredRelay } from '../../src/daemons/proxy/relay.js';
+import { LANE_PORTS } from '../../src/domain/routing/relay.js';
+import { RelayProcess, type LastingOrders } from '../../src/relay/relay-process.js';
 import type { Values } from '../../src/domain/operations/spec.js';
 import { Latest } from '../../src/util/tasks/latest.js';
 import { stagedFiles } from '../../src/daemons/proxy/staging.js';
@@ -42,6 +45,13 @@ export class EndpointHost {
   probes = 0;
   state: ProxyState | undefined;
   readonly processes = new Map<EndpointName, ServerProcess>();
+  /** The build of the next proxy. The relay's is `1`. */
+  build = '1';
+  /** Undefined unless the host has a relay, and it runs. */
+  relay: RelayProcess | undefined;
+  #hasRelay = false;
+  #relayOrders: LastingOrders = {};
+  #link: WiredRelay | undefined;
   #fallback: ReplicaFallback = 'none';
   #stop = new AbortController();
   #running: Promise<unknown> = Promise.resolve();
@@ -57,6 +67,7 @@ export class EndpointHost {
     databases: string,
     primary: string,
     readers?: { readonly fallback: ReplicaFallback; readonly topology?: PublishedTopology },
+    more: { readonly hasRelay?: boolean; readonly pools?: Values } = {},
   ): Promise<EndpointHost> {
     const pooled = await startPgBouncer({ databases: '', version });
     // The files that the proxy creates must be readable by PgBouncer.
@@ -70,10 +81,16 @@ export class EndpointHost {
     host.routes.put(primary);
     host.#fallback = readers?.fallback ?? 'none';
     host.topologies.put(readers?.topology);
+    host.pools.set(more.pools ?? {});
+    if (more.hasRelay === true) await host.startRelay();
     await host.startProxy();
     await host.startEndpoint('session');
     await host.startEndpoint('read-only');
     return host;
+  }
+
+  get lanes(): WiredRelay['lanes'] | undefined {
+    return this.#link?.lanes;
   }
 
   file(name: string): string {
@@ -103,6 +120,24 @@ export class EndpointHost {
     });
   }
 
+  /** In this process, with what the last one has saved. */
+  async startRelay(): Promise<void> {
+    this.#hasRelay = true;
+    const save = (orders: LastingOrders): void => void (this.#relayOrders = orders);
+    const onRetired = (): void => void (this.relay = undefined);
+    this.relay = new RelayProcess({ build: '1', save, onRetired, aloneFor: 1_500 }, this.#relayOrders);
+    mkdirSync(this.file('relay'), { recursive: true });
+    await this.relay.listen((name) => ({
+      path: this.file(`relay/${name === 'control' ? name : `.s.PGSQL.${LANE_PORTS[name]}`}`),
+      writableAll: true,
+    }));
+  }
+
+  stopRelay(): void {
+    this.relay?.stop();
+    this.relay = undefined;
+  }
+
   async startProxy(): Promise<void> {
     this.#stop = new AbortController();
     this.probes = 0;
@@ -129,6 +164,7 @@ export class EndpointHost {
         'pgbouncer-database': 'pgbouncer',
       },
       ...{ 'pgbouncer-user': 'pgbouncer', 'pgbouncer-password': '' },
+      'pgbouncer-users-file': this.#hasRelay ? 'users' : '',
       ...{
         'pgbouncer-session-port': this.ports.session,
         'pgbouncer-read-only-port': this.ports['read-only'],
@@ -136,7 +172,12 @@ export class EndpointHost {
     } as unknown as ConfigOf<'proxy'>;
     const registration = new FakeProxyRegistry().registration('app01');
     const { routes, topologies, requests, log } = this;
-    const endpoints = endpointsOf(options, config, abilities, this.log, staged);
+    const relay = (this.#link = relayOf(options, {
+      folder: this.file('relay'),
+      build: this.build,
+      patience: 2_000,
+    }));
+    const endpoints = endpointsOf(options, config, abilities, this.log, staged, relay?.lanes);
     const spec = {
       read: () => Promise.resolve(this.pools.value),
       follow: async (onValues: (values: Values | undefined) => void, signal: AbortSignal) => {
@@ -153,6 +194,7 @@ export class EndpointHost {
       bouncers: [bouncer],
       connections: [bouncer.connections],
       endpoints,
+      relay,
       pools: poolFeed({ spec, ini: config, bouncers: [bouncer], endpoints, abilities }),
       replicas: { maxLag: 16_777_216, fallback: this.#fallback },
       hold: {
@@ -175,6 +217,7 @@ export class EndpointHost {
   async stopProxy(): Promise<void> {
     this.#stop.abort();
     await this.#running;
+    this.#link?.close();
   }
 
   /** Writes a pause request, as a switchover does. */
@@ -194,6 +237,7 @@ export class EndpointHost {
   async stop(): Promise<void> {
     await Promise.all([...this.processes.values()].map((one) => one.end('SIGKILL')));
     await this.stopProxy();
+    this.stopRelay();
     await this.pooled.kill();
     await this.pooled.stop();
   }

@@ -594,7 +594,7 @@ describe('a proxy during a switchover', () => {
       const done = (): Promise<undefined> => Promise.resolve(undefined);
       const control = {
         hold: (signal: AbortSignal) => second.hold('all', signal),
-        sessions: () => Promise.resolve([41]),
+        sessions: () => Promise.resolve({ direct: [41], carried: [] }),
         beginClosing: t.mock.fn(done),
         continueClosing: () => Promise.resolve(false),
         fullAt: done,

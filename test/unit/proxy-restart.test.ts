@@ -51,7 +51,7 @@ describe('a proxy that restarts', () => {
     });
     const control: SessionControl = {
       hold: (on) => session.hold('all', on),
-      sessions: () => Promise.resolve([]),
+      sessions: () => Promise.resolve({ direct: [], carried: [] }),
       continueClosing: () => Promise.resolve(false),
       ...{ fullAt: done, beginClosing: done, endClosing: done, closeOutdated: done },
     };

@@ -70,10 +70,10 @@ export const subjects: readonly Subject[] = [
     'clients',
     [
       'containers|drivers|hold|hold-timeout|outputs|app-namespace|native-(databases|readers)|haproxy|reuseport|read-only(-endpoint)?',
-      'pgbouncer-(?!backport).*|client-rules|console-users|password-change|pool-(limit|settings)|route-probe|session-.*|template-defaults',
+      'pgbouncer-(?!backport).*|client-rules|console-users|password-change|pool-(limit|settings)|route-probe|relayed-.*|endpoint-parity|session-.*|template-defaults',
     ],
     src(
-      'proxy/ relay/ daemons/proxy/ domain/routing/ adapters/pgbouncer/ adapters/templates/ member/act/reader-drain',
+      'proxy/ relay adapters/relay/ daemons/proxy/ domain/routing/ adapters/pgbouncer/ adapters/templates/ member/act/reader-drain',
     ),
     src(
       'member/publish/ setup/programs/bouncer setup/programs/endpoints setup/programs/listen cli/setup/listen',
@@ -83,6 +83,7 @@ export const subjects: readonly Subject[] = [
       'templates/haproxy',
       'systemd/pgbouncer',
       'systemd/pgcm-pgbouncer',
+      'systemd/pgcm-relay',
       'test/drivers/',
       'src/cli/database/',
       'src/adapters/postgres/databases/',

@@ -25,7 +25,11 @@ export const backendsResponse = object({
   error: text,
 });
 
-export const collectRequest = object({ api: z.string().max(256), wait_ms: z.number().max(60_000) });
+export const collectRequest = object({
+  api: z.string().max(256),
+  wait_ms: z.number().max(60_000),
+  surveys: z.boolean().optional(),
+});
 export const collectResponse = object({ proxies: many(object({ proxy: text, version: text, data: bytes })) });
 export const deliverRequest = object({ request: text, proxy: text, data: bytes, is_last: z.boolean() });
 
@@ -48,7 +52,15 @@ export function observationCalls(call: ApiCall): ObservationApi {
   return {
     listBackends: (timeout, signal) => call('list_backends', {}, backendsResponse, timeout, signal),
     collectClients: async (order, timeout, signal) =>
-      (await call('collect_clients', collectRequest.encode(order), collectResponse, timeout, signal)).proxies,
+      (
+        await call(
+          'collect_clients',
+          collectRequest.encode({ ...order, surveys: order.surveys }),
+          collectResponse,
+          timeout,
+          signal,
+        )
+      ).proxies,
     async deliverClients(part, timeout, signal) {
       await call('deliver_clients', deliverRequest.encode(part), anyMessage, timeout, signal);
     },
@@ -66,6 +78,22 @@ const endpoints = z.array(
     endpoint: text,
     clients: z.array(z.object({ ...connection, waited: z.number().optional(), server: text.optional() })),
     servers: z.array(text),
+    survey: z
+      .object({
+        carried: z.number(),
+        closed: z.number(),
+        groups: z.array(
+          z.object({
+            count: z.number(),
+            user: text,
+            database: text,
+            application: text,
+            reason: text,
+            detail: text,
+          }),
+        ),
+      })
+      .optional(),
     error: text,
   }),
 );

@@ -3,6 +3,7 @@ import { sampleView } from '../templates/template-names.js';
 import { NO_STANDBY } from './endpoints/read-only-ini.js';
 import { connectionValue, databaseEntries, leadsTo } from './ini.js';
 import type { PgBouncerIni } from './pgbouncer-ini.js';
+import { pastRelay } from './relayed/relayed-lines.js';
 
 /**
  * Where the file of an endpoint sends the clients of this cluster. SHOW DATABASES cannot tell, because it lacks the
@@ -14,7 +15,7 @@ export function configuredServers(
 ): readonly ConfiguredServer[] {
   const view = sampleView();
   const { databases, otherwise } = leadsTo(template.render(view), view.host);
-  const entries = new Map(databaseEntries(ini));
+  const entries = new Map(databaseEntries(pastRelay(ini)));
   const [entry] = [['*', otherwise] as const, ...databases].flatMap(([name, host]) =>
     host === view.host ? (entries.get(name) ?? []) : [],
   );

@@ -2,6 +2,7 @@ import type { ServerConnection, ServerConnections } from '../../domain/routing/e
 import type { Limit, Milliseconds } from '../../domain/time.js';
 import { runWithDeadline, sleep } from '../../util/time/deadline.js';
 import { ALREADY_PAUSED, errorContains, type ConsoleClient, type ConsoleRow } from './console-connection.js';
+import { leadsToRelay } from './relayed/relayed-servers.js';
 
 const ANSWERED_WITHIN: Milliseconds = 10;
 
@@ -26,6 +27,7 @@ export class PgBouncerConnections implements ServerConnections {
   async servers(signal: AbortSignal): Promise<readonly ServerConnection[]> {
     const rows = await this.#console.ask('SHOW SERVERS', signal);
     return rows
+      .filter((row) => !leadsToRelay(row))
       .map((row) => ({
         pid: Number(row['remote_pid']),
         user: textOf(row, 'user'),

@@ -8,6 +8,7 @@ import { isOfSwitchover, primaryNode, topologyOf, valueOf, type Facts } from '..
 import { accessFindings } from './access.js';
 import { badBackupFindings, badPageFindings } from './bad-pages.js';
 import { checkupFindings, isSlowToPromote, uncheckedFindings } from './checkups.js';
+import { carriedSessionFindings, relayFindings } from './relay.js';
 import { differenceFindings } from './differences.js';
 import {
   brokenEndpointFindings,
@@ -105,6 +106,7 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     ...vanishedFindings(facts),
     ...blockerFindings(facts, options),
     ...closedSessionFindings(facts),
+    ...carriedSessionFindings(facts),
     ...brokenEndpointFindings(facts).map(ofProxy),
     ...lostBackupFindings(facts, target),
     ...cutWorkFindings(facts),
@@ -177,6 +179,7 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     // A proxy that is gone may be harmless in a switchover, but its clients would miss the next failover.
     ...vanishedFindings(facts).map((one) => ofProxy(weighed(one, one.kind))),
     ...[...brokenEndpointFindings(facts), ...fullEndpointFindings(facts)].map(ofProxy),
+    ...relayFindings(facts),
     ...publicEndpointFindings(facts),
     ...absentAddressFindings(facts),
     ...healthCheckFindings(facts),

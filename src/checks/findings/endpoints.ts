@@ -19,9 +19,19 @@ export function sessionPids(proxies: readonly ProxyState[]): ReadonlySet<number>
   return new Set(proxies.flatMap(({ backends }) => backends?.sessions ?? []));
 }
 
+/** The same for the sessions that the relays carry. */
+export const carriedPids = (proxies: readonly ProxyState[]): ReadonlySet<number> =>
+  new Set(proxies.flatMap(({ backends }) => backends?.carried ?? []));
+
+/** The same for the sessions that a switchover closes. */
+export const directSessionPids = (proxies: readonly ProxyState[]): ReadonlySet<number> =>
+  sessionPids(proxies).difference(carriedPids(proxies));
+
 /** The same for the pooled and the session endpoints together. */
 export const proxiedPids = (proxies: readonly ProxyState[]): ReadonlySet<number> =>
-  new Set(proxies.flatMap(({ backends }) => (backends ? [...backends.pooled, ...backends.sessions] : [])));
+  new Set(proxies.flatMap(({ backends }) => backends?.pooled ?? []))
+    .union(sessionPids(proxies))
+    .union(carriedPids(proxies));
 
 const idsOf = (proxies: readonly ProxyState[]): readonly string[] => proxies.map(({ id }) => id);
 
@@ -29,8 +39,8 @@ const ifAnyHost = (found: Finding): readonly Finding[] =>
   found.hosts.length === 0 ? [] : [unprefixed(found)];
 
 export function closedSessionFindings(facts: Facts): readonly Finding[] {
-  const proxies = idsOf(proxiesOf(facts).filter(({ backends }) => (backends?.sessions.length ?? 0) > 0));
-  const sessions = sessionPids(proxiesOf(facts)).size;
+  const proxies = idsOf(proxiesOf(facts).filter((proxy) => directSessionPids([proxy]).size > 0));
+  const sessions = directSessionPids(proxiesOf(facts)).size;
   return ifAnyHost(ofEndpoints('switchover-closes-sessions', proxies, { sessions, proxies }));
 }
 

@@ -27,6 +27,18 @@ export const proxiesGroup = {
       cure: 'Run `systemctl status pgcm-pgbouncer@session` or `pgcm-pgbouncer@read-only` there.',
       see: ['install.md#what-a-host-runs'],
     },
+    'no-relay': {
+      means: 'PgBouncer leads to PostgreSQL directly, because the relay of its host is down, or not set up.',
+      risk: 'A switchover closes the sessions of that host.',
+      cure: 'Follow the advice in the finding.',
+      see: ['connect.md#the-relay'],
+    },
+    'old-relay': {
+      means: 'An update has left the relay running, because a restart closes its sessions.',
+      risk: 'It lacks the fixes of that update.',
+      cure: 'It restarts by itself once it has no session. Or run `systemctl restart pgcm-relay` there.',
+      see: ['connect.md#the-relay'],
+    },
     'absent-address': {
       means: 'A host lacks an address of its `--listen`.',
       risk: 'Clients cannot connect to that address.',
@@ -62,7 +74,7 @@ export const proxiesGroup = {
       see: ['connect.md#when-clients-wait-for-a-pool'],
     },
     'bouncer-saturated': {
-      means: 'A PgBouncer uses a whole processor. It cannot use a second one.',
+      means: 'A PgBouncer or a relay uses a whole processor. It cannot use a second one.',
       risk: 'All its clients are slower.',
       cure: 'Spread the clients over more hosts.',
       see: ['containers.md#how-many-pgbouncers'],
@@ -110,9 +122,9 @@ export const proxiesGroup = {
       see: ['connect.md#reserved-names'],
     },
     sessions: {
-      means: 'The session endpoints have clients.',
-      risk: 'The switchover closes their sessions.',
-      cure: 'Make sure that these clients reconnect.',
+      means: 'Clients have sessions.',
+      risk: 'A switchover carries most of them to the new primary, and closes the others.',
+      cure: 'Make sure that the clients of closed sessions reconnect.',
       see: ['operations.md#sessions'],
     },
     'not-prepared': {

@@ -24,6 +24,7 @@ import { isAppHost, isOperator } from '../app-host.js';
 import type { Command, CommandContext } from '../context.js';
 import { apiEndpoints, apiIdentity, coordinationStore, openEtcd } from '../../daemons/parts.js';
 import { DRY_RUNS, type DryRunRequest } from './dry-run-child.js';
+import { withSurvey } from './survey.js';
 import { wireSwitchover, withFastPolls } from './wiring.js';
 import { asNotice, type Finding } from '../../domain/checks/finding.js';
 import { clusterFinding } from '../../domain/problems/switchover/cluster.js';
@@ -46,7 +47,7 @@ async function runDryRuns(context: CommandContext<'failover'>): Promise<number> 
   const { config, signal } = context;
   for await (const line of createInterface({ input: stdin, signal })) {
     const { to, isRehearsal = false } = JSON.parse(line) as DryRunRequest;
-    await runFailover({ ...context, config: { ...config, to } }, { isRehearsal });
+    await runFailover({ ...context, config: { ...config, to } }, { isRehearsal, surveys: false });
   }
   return 0;
 }
@@ -54,11 +55,13 @@ async function runDryRuns(context: CommandContext<'failover'>): Promise<number> 
 interface RunOptions extends Pick<DryRunRequest, 'isRehearsal'> {
   /** Lets tests override the switchover steps, for example to kill a process during one of them. */
   readonly steps?: readonly SwitchoverStep<SwitchoverContext>[];
+  /** Whether a dry run has the relays read their sessions. */
+  readonly surveys?: boolean;
 }
 
 export async function runFailover(
   { config, log, signal, stdout }: CommandContext<'failover'>,
-  { steps = switchoverSteps, isRehearsal = false }: RunOptions = {},
+  { steps = switchoverSteps, isRehearsal = false, surveys = true }: RunOptions = {},
 ): Promise<number> {
   const identity = await apiIdentity(config, log);
   const etcd = await openEtcd(config, log);
@@ -90,7 +93,8 @@ export async function runFailover(
       return 0;
     }
     if (config['dry-run']) {
-      const plan = await dryRun(context, steps, signal);
+      const found = await dryRun(context, steps, signal);
+      const plan = surveys ? await withSurvey(found, context, signal) : found;
       stdout.write(config.json ? `${planJson(plan)}\n` : describeDryRun(plan));
       return plan.status;
     }

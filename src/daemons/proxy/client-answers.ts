@@ -15,6 +15,7 @@ import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { ClientsRequest } from '../../domain/observation/clients.js';
+import { tallyOf, type RelayLane, type SessionTally } from '../../domain/routing/relay.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
@@ -31,18 +32,23 @@ export function clientAnswers(
   host: string | undefined,
   etcd: Etcd,
   log: Log,
+  lanes: Partial<Record<string, RelayLane>> = {},
 ): Service {
   const proxy = config['proxy-id'] || (host ?? hostname());
   const consoles = consolesOf(config);
   const logged = new LogOnce();
   const answer = async (
-    { id: request, api: endpoint, spread }: ClientsRequest,
+    { id: request, api: endpoint, spread, surveys }: ClientsRequest,
     signal: AbortSignal,
   ): Promise<void> => {
     await sleep(Math.random() * spread, signal);
-    const lists = consoles.map(({ name, admin }) =>
-      listClients(name, admin, config['pgbouncer-database'], signal),
-    );
+    const lists = consoles.map(async ({ name, admin }) => {
+      const lane = lanes[name];
+      // A switchover leaves most readers where they are.
+      const survey =
+        surveys === true && name !== 'read-only' && lane ? await surveyOf(lane, signal) : undefined;
+      return { ...(await listClients(name, admin, config['pgbouncer-database'], signal, lane)), survey };
+    });
     const parts = await packClients(await Promise.all(lists));
     // The proxy must start even if it may not read the API's key or token, so it reads them only now.
     const flags = new Map(
@@ -86,6 +92,13 @@ export function clientAnswers(
       return followClientRequests(etcd, { getTimeout: config['etcd-get-timeout'], log }, onRequest, signal);
     },
   };
+}
+
+async function surveyOf(lane: RelayLane, signal: AbortSignal): Promise<SessionTally> {
+  await lane.survey(undefined, signal);
+  const { sessions } = await lane.report(signal);
+  const closed = sessions.filter(({ obstacle }) => obstacle !== undefined);
+  return tallyOf(sessions.length - closed.length, closed);
 }
 
 /** Each has a connection of its own, so that a long list does not delay a pause. */

@@ -43,6 +43,7 @@ import { LoadWatch, type LoadWatchOptions } from '../../proxy/pools/load-watch.j
 import type { PoolFeed } from '../../proxy/pools/pool-feed.js';
 import { QueueWatch } from '../../proxy/pools/queue-watch.js';
 import { PathCheck, type PathTools } from '../../proxy/endpoints/path-check.js';
+import { RelayWatch, type RelayParts } from '../../proxy/relay/relay-watch.js';
 import { WaitingClients } from '../../util/tasks/waiting-clients.js';
 import { waitingWatch } from '../../proxy/holding/waiting-watch.js';
 
@@ -63,6 +64,7 @@ export interface ProxyParts {
   /** Writes pgbouncer.ini. See pgbouncer/pgbouncer-ini.ts. */
   readonly config: BouncerConfig;
   readonly endpoints?: EndpointParts | undefined;
+  readonly relay?: RelayParts | undefined;
   readonly pools?: PoolFeed;
   readonly processorTime?: LoadWatchOptions['processorTime'];
   /** Set if other parts of this process need the signal too. */
@@ -156,6 +158,7 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     ClientList           copies the clients' login roles from PostgreSQL to PgBouncer's auth_file
  *     PauseManager         the only part that sends PAUSE and RESUME. Every pause above goes through it
  *     SessionEndpoint      lets the PgBouncer for sessions follow the route, the pauses and the holds
+ *     RelayWatch           checks the relay, prepares its sessions for a switchover, and counts them afterwards
  *     ReadOnlyEndpoint     points the PgBouncer for readers to the healthy standbys
  *     StandbyWatch         frees the readers of a standby whose host is silent
  *     PooledWatch          lists the pooled connections to PostgreSQL, and the clients that need a session
@@ -236,6 +239,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const standbys =
     parts.probeStandby &&
     new StandbyWatch({ views, primary, bouncers: all, probe: parts.probeStandby, cut: parts.hold.cut, log });
+  const relay = parts.relay && new RelayWatch(parts.relay, () => requests.phase !== undefined);
   const requests: PauseRequestHandler = new PauseRequestHandler({
     id: parts.identity.id,
     requests: parts.requests,
@@ -244,6 +248,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     probe: parts.probe,
     holdIfLost: (): Promise<void> => hold.holdIfLost(),
     sessions: others.session,
+    onMoved: (id) => void relay?.count(id),
     outage,
     log,
   });
@@ -338,6 +343,12 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       log,
       viewOf: (host) => views.of(host),
       phase: () => requests.phase,
+      prepare(on) {
+        // An address from etcd gets the sessions' logins only if it is a member's.
+        const [host, { target }] = [primary(), requests];
+        const member = host && views.of(host).members.find(({ address }) => address === target);
+        return member ? relay?.prepare(member.address, on) : undefined;
+      },
       holdTimeout,
       isPaused: () => pauses.paused || waitingClients.comeFirst,
     });
@@ -357,7 +368,12 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     endpoints: others.appliers.map(({ state }) => state),
     publicAddresses: publicAddresses && ((on) => publicAddresses(all, on)),
     listen: parts.listen,
-    backends: { pooled: pooled?.backends, sessions: others.session?.sessions },
+    backends: {
+      pooled: pooled?.backends,
+      sessions: others.session?.sessions,
+      carried: others.session?.carried,
+    },
+    relay: relay?.state,
     mostPooled: keepers.map(({ most }) => most),
     slowQueues: waiting.map(({ lasting }) => lasting),
     pools: parts.pools?.setup,
@@ -440,6 +456,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
         [
           holding.length > 0 ? trouble : undefined,
           standbys,
+          relay && waitingClients.deferring(relay),
           pooled && waitingClients.deferring(pooled),
           ...waiting,
           ...loads,

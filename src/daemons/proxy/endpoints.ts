@@ -2,18 +2,19 @@ import type { ConfigOf } from '../../config/options.js';
 import type { Log } from '../../domain/log.js';
 import type { Endpoint, EndpointName } from '../../domain/routing/endpoints.js';
 import type { BouncerAbilities } from '../../adapters/pgbouncer/abilities.js';
-import { PgBouncer } from '../../adapters/pgbouncer/console.js';
 import { EndpointIni, type EndpointIniOptions } from '../../adapters/pgbouncer/endpoints/endpoint-ini.js';
 import { ReadOnlyBouncer } from '../../adapters/pgbouncer/endpoints/read-only-bouncer.js';
 import { readOnlyIni } from '../../adapters/pgbouncer/endpoints/read-only-ini.js';
 import { PgBouncerSessions } from '../../adapters/pgbouncer/endpoints/session-control.js';
 import { sessionIni } from '../../adapters/pgbouncer/endpoints/session-ini.js';
 import type { PgBouncerIni } from '../../adapters/pgbouncer/pgbouncer-ini.js';
+import { RelayedPgBouncer } from '../../adapters/pgbouncer/relayed/relayed-bouncer.js';
+import type { RelayLane } from '../../domain/routing/relay.js';
 import type { EndpointParts } from '../../proxy/endpoints/endpoints.js';
 import { places } from '../../setup/places.js';
 import type { StagedFiles } from './staging.js';
 
-type RealEndpoint = Endpoint & { readonly bouncer: PgBouncer; readonly config: EndpointIni };
+type RealEndpoint = Endpoint & { readonly bouncer: RelayedPgBouncer; readonly config: EndpointIni };
 
 /** The endpoints that are configured on this host. */
 export function endpointsOf(
@@ -22,16 +23,18 @@ export function endpointsOf(
   abilities: BouncerAbilities,
   log: Log,
   staged?: StagedFiles,
+  lanes: Partial<Record<EndpointName, RelayLane>> = {},
 ): EndpointParts & Readonly<Record<'session' | 'readOnly', RealEndpoint | undefined>> {
   const timeout = config['pgbouncer-timeout'];
   const endpoint = (
     name: EndpointName,
     port: number,
     derive: EndpointIniOptions['derive'],
-    Console = PgBouncer,
+    Console = RelayedPgBouncer,
   ): RealEndpoint | undefined => {
     if (port === 0) return undefined;
-    const bouncer = new Console({
+    const lane = lanes[name];
+    const console = {
       socketDir: config['pgbouncer-socket-dir'][0] ?? '',
       port,
       user: config['pgbouncer-user'],
@@ -41,8 +44,9 @@ export function endpointsOf(
       staysOpen: true,
       delaysPackets: config['delay-packets'],
       log,
-    });
-    const options = { endpoint: name, port, derive, pooled, abilities, timeout };
+    };
+    const bouncer = new Console(console, lane);
+    const options = { endpoint: name, port, derive, pooled, abilities, timeout, lane };
     return {
       name,
       bouncer,

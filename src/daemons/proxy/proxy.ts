@@ -36,7 +36,8 @@ import { stagedFiles } from './staging.js';
 import { installedNotices } from '../../operations/recovery/installed.js';
 import { places } from '../../setup/places.js';
 import { lostHostsOf, proxyRecoveryWatch } from './recovery.js';
-import { version } from '../../util/version.js';
+import { relayOf } from './relay.js';
+import { buildId, version } from '../../util/version.js';
 import { proxyTrials } from '../trials.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { wireProxy } from './wiring.js';
@@ -78,10 +79,11 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
   const vitals = new Vitals();
   const running = await version(signal);
   const toPostgres = await postgresTls(config);
-  const endpoints = endpointsOf(config, bouncerConfig, abilities, log, staged);
+  const runtime = runtimeFolder() || dirname(config['proxy-socket']);
+  const relay = relayOf(config, { folder: `${runtime}-relay`, build: await buildId() });
+  const endpoints = endpointsOf(config, bouncerConfig, abilities, log, staged, relay?.lanes);
   const writing = [...bouncers, ...(endpoints.session ? [endpoints.session.bouncer] : [])];
   const probe = routeProbe(config, toPostgres, SLOWEST_ANSWER);
-  const runtime = runtimeFolder() || dirname(config['proxy-socket']);
   const holdPath = join(runtime, `${basename(config['proxy-socket'])}.hold`);
   const stop = proxyStop(signal, isRestarting, async () => {
     const limit = withTimeout(new AbortController().signal, config['pgbouncer-timeout'].span);
@@ -100,6 +102,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
     siteCopy,
     detours: detourFeed(config, etcd, bouncerConfig),
     endpoints,
+    relay,
     pools: poolFeed({
       spec: new EtcdSpecPools(etcd, followOptions(config), log),
       ini: bouncerConfig,
@@ -157,7 +160,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
         ...staged.services,
         abilities,
         choosing,
-        clientAnswers(config, host, etcd, log),
+        clientAnswers(config, host, etcd, log, relay?.lanes),
         recoveryWatch,
         ...servers,
         http,
@@ -168,6 +171,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
       stop.signal,
     );
   } finally {
+    relay?.close();
     probe?.close();
     etcd.close();
   }

@@ -35,6 +35,7 @@ type PassedOn =
   | 'config'
   | 'siteCopy'
   | 'endpoints'
+  | 'relay'
   | 'pools'
   | 'processorTime'
   | 'waitingClients'

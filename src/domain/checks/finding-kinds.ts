@@ -147,6 +147,8 @@ export const findingKinds = {
   'session-pooling': { switchover: 'overridable' },
   'query-wait-timeout': { switchover: 'overridable' },
   'endpoint-broken': { status: 'problem', switchover: 'notice', alert: 'warning', harms: 'spare', planned: true },
+  'no-relay': { status: 'problem', alert: 'warning', harms: 'spare', planned: true },
+  'old-relay': { status: 'note' },
   'public-endpoint': { status: 'note' },
   'absent-address': { status: 'note' },
   'no-health-checks': { status: 'note' },

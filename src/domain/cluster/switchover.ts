@@ -1,6 +1,7 @@
 import type { ShutOut } from '../routing/client-names.js';
 import type { EndpointState, ProxyBackends } from '../routing/endpoints.js';
 import type { BouncerInspection } from '../checks/inspection.js';
+import type { RelayState } from '../routing/relay.js';
 import type { Revision } from '../routing/route.js';
 import type { PooledTool } from '../routing/session-use.js';
 import type { Milliseconds } from '../time.js';
@@ -55,6 +56,8 @@ export interface PauseRequest {
   readonly isOutage?: boolean | undefined;
   /** Asks each proxy to rehearse now, and to report this id with the results. */
   readonly rehearsal?: string | undefined;
+  /** With the rehearsal before a move: the address of the target, to which the relays then log in. */
+  readonly target?: string | undefined;
 }
 
 /** The most ids in `PauseRequest.only`. A request has a size limit. */
@@ -124,6 +127,8 @@ export interface ProxyState {
   readonly endpoints?: readonly EndpointState[] | undefined;
   /** Exact in the answer to a pause request. At other times, it can be some seconds old. */
   readonly backends?: ProxyBackends | undefined;
+  /** Absent on a host that was set up without the relay. */
+  readonly relay?: RelayState | undefined;
   /** For each endpoint, the worst queue that has been slow for a while. */
   readonly slowQueues?: readonly PoolQueue[] | undefined;
   /** Absent in 0.6.0. */

@@ -1,3 +1,4 @@
+import type { SessionTally } from '../routing/relay.js';
 import type { Milliseconds } from '../time.js';
 
 /** A connection of a client, to PgBouncer or to PostgreSQL itself. */
@@ -48,6 +49,8 @@ export interface EndpointClients {
   readonly clients: readonly PooledClient[];
   /** The `serverKey` of each of its connections. */
   readonly servers: readonly string[];
+  /** After a survey: what a move would do to the sessions of the relay. */
+  readonly survey?: SessionTally | undefined;
   /** Empty if it has answered. */
   readonly error: string;
 }
@@ -58,6 +61,7 @@ export interface ClientsRequest {
   readonly api: string;
   /** Each proxy waits for a random part of this, so that the API is not crowded. */
   readonly spread: Milliseconds;
+  readonly surveys?: boolean | undefined;
 }
 
 export interface ClientsOrder {
@@ -65,6 +69,8 @@ export interface ClientsOrder {
   readonly api: string;
   /** How long to wait for a proxy. */
   readonly wait: Milliseconds;
+  /** Whether the relays first read their sessions, to tell which ones a move would close. */
+  readonly surveys?: boolean | undefined;
 }
 
 /** A piece of a proxy's packed list. */

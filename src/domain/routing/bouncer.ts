@@ -24,6 +24,8 @@ export interface BouncerDatabase {
   readonly paused: boolean;
   /** If undefined, the global pool_mode applies. */
   readonly poolMode?: PoolMode | undefined;
+  /** Whether it leads to the relay. `host`, `port` and `paused` are then the relay's. */
+  readonly isRelayed?: boolean;
 }
 
 /** One row of SHOW POOLS: the clients of one user on one database. */

@@ -40,12 +40,18 @@ export interface ServerConnections {
   reconnect(signal: AbortSignal): Promise<void>;
 }
 
+/** The process ids of the backends of sessions. */
+export interface SessionBackends {
+  readonly direct: readonly number[];
+  /** Those of the relay. In a pause, only the ones that it has not yet read. */
+  readonly carried: readonly number[];
+}
+
 /** The PgBouncer of the session endpoint. The methods must not be called concurrently. */
 export interface SessionControl {
-  /** Makes new sessions wait. Existing sessions continue. `Bouncer.resume` ends this. */
+  /** Makes new sessions wait, and those of the relay after their transactions. `Bouncer.resume` ends this. */
   hold(signal: AbortSignal): Promise<void>;
-  /** The process ids of the backends of all sessions. */
-  sessions(signal: AbortSignal): Promise<readonly number[]>;
+  sessions(signal: AbortSignal): Promise<SessionBackends>;
   /** max_client_conn, if that many clients are connected. */
   fullAt(signal: AbortSignal): Promise<number | undefined>;
   /** From now on, closes each existing session when it has no open transaction. Call `hold` first. */
@@ -62,6 +68,8 @@ export interface SessionControl {
 export interface ProxyBackends {
   readonly pooled: readonly number[];
   readonly sessions: readonly number[];
+  /** Those that the relay carries. In a pause, a session leaves all lists once the relay has read it. */
+  readonly carried?: readonly number[] | undefined;
 }
 
 export interface EndpointState {

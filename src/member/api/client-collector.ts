@@ -50,7 +50,7 @@ export class ClientCollector {
     this.#options = options;
   }
 
-  async collect({ api, wait }: ClientsOrder, signal: AbortSignal): Promise<readonly ProxyClients[]> {
+  async collect({ api, wait, surveys }: ClientsOrder, signal: AbortSignal): Promise<readonly ProxyClients[]> {
     const proxies = await this.#options.proxies(signal);
     if (proxies.length === 0) return [];
     if (this.#rounds.size >= MOST_ROUNDS)
@@ -61,7 +61,7 @@ export class ClientCollector {
     );
     this.#rounds.set(id, { deliveries, complete, share: MOST_BYTES / proxies.length });
     try {
-      await this.#options.request({ id, api, spread }, signal);
+      await this.#options.request({ id, api, spread, ...(surveys === true && { surveys }) }, signal);
       await withLinkedSignal(signal, complete.signal, (on) => sleep(spread + wait, on));
     } finally {
       this.#rounds.delete(id);

@@ -26,10 +26,16 @@ export async function rehearseAtProxies(
   const { facts, held, holder, move } = context;
   const asked = facts ? livingProxies(facts).filter(({ rehearsal }) => rehearsal !== undefined) : [];
   if (held === undefined || asked.length === 0) return [];
+  const target = context.plan?.targetAddress;
   const request =
     move.kind === 'done'
       ? ({ phase: 'release', release: move.route.revision, rehearsal: `${holder.id}-after` } as const)
-      : ({ phase: 'abort', attempt: 0, rehearsal: `${holder.id}-before` } as const);
+      : ({
+          phase: 'abort',
+          attempt: 0,
+          rehearsal: `${holder.id}-before`,
+          ...(target && { target }),
+        } as const);
   let missing = asked.map(({ id }) => id);
   const look = ({ proxies: now }: ProxyListing): true | undefined => {
     const open = new Set(

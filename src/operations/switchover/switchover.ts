@@ -6,6 +6,7 @@ import { runWithDeadline } from '../../util/time/deadline.js';
 import { formatDuration } from '../../domain/spans.js';
 import type { SwitchoverContext } from './context.js';
 import { endOf, exitStatus, outcomeAs, outcomeOf, type Interrupt } from './outcome.js';
+import { noteCarriedSessions } from './pausing/carried.js';
 import { longestWait } from './pausing/waits.js';
 import { runPipeline, undoing, type SwitchoverStep } from './pipeline.js';
 import { reportOf } from './report.js';
@@ -76,7 +77,7 @@ export async function runSwitchover(
   interrupt.removeEventListener('abort', onInterrupt);
   const reason = interrupt.aborted ? interruption.of(interrupt.reason) : undefined;
   const outcome = outcomeOf(result, context, reason);
-  const waited = await longestWait(context);
+  const [waited] = await Promise.all([longestWait(context), noteCarriedSessions(context)]);
   const report = await store(
     context,
     reportOf(context, result, outcome, Math.round(monotonic() - startedAt), waited),

@@ -40,13 +40,15 @@ const PATIENCE: Milliseconds = 300;
 const LONGEST_DELAY: Milliseconds = 30_000;
 
 /**
- * Lets the session endpoint follow the pooled one. While pooled clients wait, new sessions wait, too. Existing sessions
- * go on until the primary has changed, or until a switchover is certain to move it and calls `close`.
+ * Lets the session endpoint follow the pooled one. While pooled clients wait, so do new sessions, and those of the relay.
+ * The others go on until the primary has changed, or until a switchover is certain to move it and calls `close`.
  */
 export class SessionEndpoint implements Service {
   readonly name = 'session endpoint';
   /** The process ids of the backends of the sessions. */
   readonly sessions = new Latest<readonly number[]>([]);
+  /** The part of `sessions` that the relay carries. */
+  readonly carried = new Latest<readonly number[]>([]);
   readonly #options: SessionEndpointOptions;
   readonly #closeAsked = new Latest(false);
   /** The phase that the last round has worked on, whether it succeeded or not. */
@@ -94,7 +96,11 @@ export class SessionEndpoint implements Service {
         if (phase === 'open') await this.#open(signal);
         else if (await this.#hold(phase, signal)) interval = INTERVALS.closing;
       }, signal);
-      this.sessions.set(await this.#options.control.sessions(signal).catch(() => []));
+      const found = await this.#options.control.sessions(signal).catch(() => undefined);
+      this.carried.set(found?.carried ?? []);
+      this.sessions.set([...(found?.direct ?? []), ...this.carried.value]);
+      // A switchover waits until the relay has read the last one.
+      if (phase !== 'open' && this.carried.value.length > 0) interval = INTERVALS.closing;
       this.#handled.set(phase);
       if (inputs.every(({ value }, at) => value === before[at]))
         await anyChanged(inputs, signal, phase === 'open' ? untilBeat(interval) : interval);

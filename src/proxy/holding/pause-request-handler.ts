@@ -37,6 +37,8 @@ export interface PauseRequestHandlerOptions {
   /** See `HoldWatch.holdIfLost`. */
   readonly holdIfLost?: () => Promise<void>;
   readonly sessions?: Pick<SessionEndpoint, 'sessions' | 'untilHeld' | 'close'> | undefined;
+  /** Called when this switchover has resumed the clients on its new route. */
+  readonly onMoved?: (id: string) => void;
   readonly outage?: Pick<Outage, 'isOn' | 'forgetServers'>;
   readonly log: Log;
   /** The time between two checks by `probe`; by default 250 ms. */
@@ -98,6 +100,8 @@ export class PauseRequestHandler implements Service {
   readonly rehearsal = new Latest<string | undefined>(undefined);
   /** The phase of the request in etcd. Undefined while no switchover is under way. */
   phase: PauseRequest['phase'] | undefined;
+  /** The target that the request names. */
+  target: string | undefined;
   /**
    * Resolves after the first read from etcd. If that read finds a pause request, the promise also waits for the attempt
    * to pause the clients.
@@ -135,6 +139,7 @@ export class PauseRequestHandler implements Service {
 
   #onRequest(stored: PauseRequest | undefined): void {
     this.phase = stored?.phase;
+    this.target = stored?.target;
     if (stored?.rehearsal !== this.rehearsal.value) this.rehearsal.set(stored?.rehearsal);
     const { id } = this.#options;
     const isForOthers = id !== undefined && stored?.only?.includes(id) === false;
@@ -316,6 +321,7 @@ export class PauseRequestHandler implements Service {
   /** Ends the pause of one switchover. Retries until this succeeds, or until the request in etcd changes. */
   async #letGo(id: string, signal: AbortSignal): Promise<void> {
     const seen = this.#seen.get(id);
+    const hasMoved = this.#isHeld(id) && seen?.release !== undefined && this.#isApplied(seen.release);
     if (seen !== undefined) seen.isLetGo = seen.isDecided = true;
     if (this.#options.outage?.isOn.value === true) await this.#options.outage.forgetServers();
     else if (this.#isHeld(id)) await this.#options.holdIfLost?.();
@@ -330,6 +336,7 @@ export class PauseRequestHandler implements Service {
         const { value } = this.pause;
         if (value.kind !== 'running' && value.request === id) this.pause.set({ kind: 'running' });
         if (seen === undefined) return;
+        if (hasMoved) this.#options.onMoved?.(id);
         this.#lastEnded = id;
         void seen.longestWait.then((longest) => {
           if (this.#lastEnded === id) this.waits.set({ request: id, attempt: seen.attempt, longest });

@@ -20,7 +20,8 @@ export interface LoadWatchOptions {
 /** A look that finds a queue adds a point to its pool, and another look takes some away. So a short burst never counts. */
 const POINTS = { lost: 3, full: 7, most: 12 };
 
-const SATURATED = 0.9;
+/** A share of one processor. */
+export const SATURATED = 0.9;
 const PROCESSOR_SPAN: Milliseconds = 5_000;
 
 /** Watches what limits the throughput of one endpoint, and who uses it. */

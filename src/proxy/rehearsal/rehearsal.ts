@@ -38,6 +38,8 @@ export interface ProxyRehearserOptions {
   readonly phase: () => PauseRequest['phase'] | undefined;
   /** Waiting clients come first, so there is no regular round meanwhile. */
   readonly isPaused: () => boolean;
+  /** Runs beside a round that a switchover has asked for, and delays the answer. Never throws. */
+  readonly prepare?: (signal: AbortSignal) => Promise<void> | undefined;
   readonly holdTimeout?: () => Milliseconds;
   readonly log: Log;
   readonly random?: () => number;
@@ -133,6 +135,7 @@ export class ProxyRehearser implements Service {
     const primary = targets.find(({ isPrimary }) => isPrimary)?.address;
     const before = this.state.value;
     let { failures, closedLogins = [], waitLimits = [] } = before;
+    const preparing = answers === before.answers ? undefined : this.#options.prepare?.(signal);
     try {
       // Other parts of the proxy report a PgBouncer that does not answer.
       const ways =
@@ -155,6 +158,7 @@ export class ProxyRehearser implements Service {
     } catch (error) {
       if (!signal.aborted) throw error;
     }
+    await preparing;
     logRehearsal(before.failures, failures, log);
     const state = {
       failures,

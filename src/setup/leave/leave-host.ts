@@ -28,7 +28,7 @@ export const stopBouncers = (system: System): Step => ({
       ...extraEndpoints.map(({ unit }) => unit),
       'pgcm-renew.timer',
     );
-    await system.run('systemctl', ['stop', 'pgcm-upkeep']);
+    await system.run('systemctl', ['stop', 'pgcm-upkeep', 'pgcm-relay.socket', 'pgcm-relay']);
     await removeRestartPolicy(system);
   },
 });

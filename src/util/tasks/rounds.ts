@@ -100,6 +100,8 @@ export const proxyRounds = {
   roles: 5_000,
   /** Checks whether a session endpoint without sessions is full. One with sessions is checked in each round of the endpoints. */
   sessions: 5_000,
+  /** Checks that the relay answers, and sends it changed certificates and roles. */
+  relay: 5_000,
   /** Reads NAME.local.ini of each endpoint. */
   localSettings: 5_000,
   /** Inspects PgBouncer for the proxy's record in etcd. */

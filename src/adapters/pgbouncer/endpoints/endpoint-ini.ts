@@ -2,6 +2,7 @@ import { dirname, join } from 'node:path';
 import type { WrittenConfig } from '../../../domain/routing/bouncer-config.js';
 import type { EndpointConfig, EndpointName } from '../../../domain/routing/endpoints.js';
 import { PgcmError } from '../../../domain/errors.js';
+import type { LaneRoute, RelayLane } from '../../../domain/routing/relay.js';
 import type { RouteView } from '../../../domain/routing/route-view.js';
 import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { templateText } from '../../templates/template-text.js';
@@ -15,6 +16,7 @@ import { directWriter, type IniWriter } from '../loading/ini-writer.js';
 import type { PgBouncerIni } from '../pgbouncer-ini.js';
 import { poolRulesOf } from '../../../domain/operations/spec-pools.js';
 import { poolsIn, tlsSettings } from '../pools/pool-lines.js';
+import { laneRouteOf, pastRelay, throughRelay } from '../relayed/relayed-lines.js';
 import { linesOf, ownPlaces, settingsOf, withSettings, type BouncerSettings } from './derive.js';
 import { untilChanged } from '../../../util/tasks/remembered.js';
 import { proxyRounds } from '../../../util/tasks/rounds.js';
@@ -28,6 +30,8 @@ export interface Derivation {
   readonly isRecent: boolean;
   /** The settings in NAME.local.ini. */
   readonly local?: BouncerSettings;
+  /** Whether sessions go through the relay. */
+  readonly isRelayed?: boolean;
 }
 
 export interface Derived {
@@ -46,6 +50,7 @@ export interface EndpointIniOptions {
   readonly pooled: Pick<PgBouncerIni, 'name' | 'render'> & Partial<Pick<PgBouncerIni, 'dialect'>>;
   readonly abilities: Pick<BouncerAbilities, 'preparedStatements'>;
   readonly timeout: Limit;
+  readonly lane?: Pick<RelayLane, 'socket' | 'isUsable' | 'plan'> | undefined;
   readonly writerOf?: (path: string) => IniWriter | undefined;
 }
 
@@ -85,25 +90,28 @@ export class EndpointIni implements EndpointConfig {
 
   async write(view: RouteView, signal: AbortSignal): Promise<Pick<WrittenConfig, 'outcome' | 'leads'>> {
     if (this.#lookAt === undefined) await this.#look(signal).catch(() => undefined);
+    await this.#options.lane?.plan(this.#derive(view).route, signal);
     const { ini, address } = this.#derive(view);
     this.#text = undefined;
     const outcome = await this.#writer.write(ini, signal);
     this.#text = ini;
-    return { outcome, leads: leadsTo(ini, address, view.detour?.to?.host) };
+    return { outcome, leads: leadsTo(pastRelay(ini), address, view.detour?.to?.host) };
   }
 
-  #derive(view: RouteView): Pick<Derived, 'ini' | 'address'> {
-    const { pooled, abilities } = this.#options;
+  #derive(view: RouteView): Pick<Derived, 'ini' | 'address'> & { readonly route: LaneRoute } {
+    const { pooled, abilities, lane } = this.#options;
     return this.#deriveFrom({
       ini: pooled.render(view),
       view,
       isRecent: (abilities.preparedStatements ?? 'unsupported') !== 'unsupported',
       local: this.#local,
+      // The end of an import closes the sessions on its source, and PgBouncer cannot spare the others then.
+      isRelayed: lane?.isUsable === true && view.detour?.to === undefined,
     });
   }
 
   readonly #deriveFrom = untilChanged((from: Parameters<EndpointIniOptions['derive']>[0]) => {
-    const { endpoint, port, derive } = this.#options;
+    const { endpoint, port, derive, lane } = this.#options;
     const { ini, defaults, fixed, address } = derive(from);
     const rules = poolRulesOf(poolsIn(ini).values);
     const ofCluster = {
@@ -118,7 +126,11 @@ export class EndpointIni implements EndpointConfig {
       ...ownPlaces(ini, endpoint, port),
     };
     const header = `; Written by pgcm proxy. Put settings for this endpoint alone into ${this.#localFile}.\n`;
-    return { ini: header + withSettings(ini, settings), address };
+    const direct = withSettings(ini, settings);
+    const route = laneRouteOf(direct, [address]);
+    const text =
+      lane !== undefined && from.isRelayed === true ? throughRelay(direct, route, lane.socket) : direct;
+    return { ini: header + text, address, route };
   });
 
   /** @throws PgcmError if NAME.local.ini is unusable. Its last usable settings stay in force. */

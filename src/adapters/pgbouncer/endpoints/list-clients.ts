@@ -1,6 +1,8 @@
 import { describeError } from '../../../domain/errors.js';
 import { serverKey, type PooledClient, type EndpointClients } from '../../../domain/observation/clients.js';
+import type { RelayedSession, RelayLane } from '../../../domain/routing/relay.js';
 import type { ConsoleClient, ConsoleRow } from '../console-connection.js';
+import { leadsToRelay, pairedWith } from '../relayed/relayed-servers.js';
 
 const textOf = (value: unknown): string => (typeof value === 'string' ? value : '');
 
@@ -10,14 +12,20 @@ export async function listClients(
   admin: Pick<ConsoleClient, 'ask'>,
   adminDatabase: string,
   signal: AbortSignal,
+  lane?: Pick<RelayLane, 'report'>,
 ): Promise<EndpointClients> {
   try {
     const clients = await admin.ask('SHOW CLIENTS', signal);
-    const rows = await admin.ask('SHOW SERVERS', signal);
+    const [rows, report] = await Promise.all([admin.ask('SHOW SERVERS', signal), lane?.report(signal)]);
+    const sessions = report?.sessions ?? [];
+    const paired = pairedWith(sessions, rows);
+    const keyOf = ({ pid = 0, port = 0 }: Partial<RelayedSession> = {}): string => serverKey(pid, port);
     const servers = new Map(
       rows.map((row) => [
         row['ptr'],
-        serverKey(Number(row['remote_pid']), Math.max(0, Number(row['local_port']))),
+        leadsToRelay(row)
+          ? keyOf(paired.get(row))
+          : serverKey(Number(row['remote_pid']), Math.max(0, Number(row['local_port']))),
       ]),
     );
     return {
@@ -25,7 +33,7 @@ export async function listClients(
       clients: clients
         .filter((row) => row['database'] !== adminDatabase && !textOf(row['state']).includes('cancel'))
         .map((row) => clientIn(row, servers)),
-      servers: [...servers.values()],
+      servers: [...new Set([...servers.values(), ...sessions.map(keyOf)])],
       error: '',
     };
   } catch (error) {

@@ -1,8 +1,13 @@
-import type { SessionControl } from '../../../domain/routing/endpoints.js';
-import type { PgBouncer } from '../console.js';
+import type { SessionBackends, SessionControl } from '../../../domain/routing/endpoints.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { withTimeout } from '../../../util/time/deadline.js';
+import type { RelayedPgBouncer } from '../relayed/relayed-bouncer.js';
+
+/** How long one look at the sessions waits for the relay to hold them all. */
+const HOLDING: Milliseconds = 200;
 
 /**
- * Closes sessions between their transactions. In a switchover, the primary has already ended the idle ones.
+ * The relay carries sessions. Without it, this closes them between their transactions. In a switchover, the primary has already ended the idle ones.
  *
  * RECONNECT with server_fast_close does that, but PgBouncer checks only three times a second, and so can miss a busy
  * session for a long time. So pgcm also switches to transaction pooling. A busy session then gives up its backend at
@@ -10,11 +15,11 @@ import type { PgBouncer } from '../console.js';
  * KILL_CLIENT, which came with PgBouncer 1.24.
  */
 export class PgBouncerSessions implements SessionControl {
-  readonly #bouncer: PgBouncer;
+  readonly #bouncer: RelayedPgBouncer;
   /** The clients that had a session when the closing began. Undefined while the pool mode may be a leftover. */
   #closing: ReadonlySet<string> | undefined;
 
-  constructor(bouncer: PgBouncer) {
+  constructor(bouncer: RelayedPgBouncer) {
     this.#bouncer = bouncer;
   }
 
@@ -22,9 +27,16 @@ export class PgBouncerSessions implements SessionControl {
     return this.#bouncer.holdAtOnce(signal);
   }
 
-  async sessions(signal: AbortSignal): Promise<readonly number[]> {
-    const servers = await this.#bouncer.connections.servers(signal);
-    return servers.filter(({ isLinked }) => isLinked).map(({ pid }) => pid);
+  async sessions(signal: AbortSignal): Promise<SessionBackends> {
+    const { connections, lane } = this.#bouncer;
+    if (lane?.isPaused === true) await lane.settle(HOLDING, withTimeout(signal, HOLDING)).catch(() => false);
+    const [servers, report] = await Promise.all([connections.servers(signal), lane?.report(signal)]);
+    const isAwaited = (activity: string): boolean => activity !== 'held' || lane?.isPaused !== true;
+    const carried = report?.sessions.flatMap(({ pid, activity }) => (isAwaited(activity) ? (pid ?? []) : []));
+    return {
+      direct: servers.filter(({ isLinked }) => isLinked).map(({ pid }) => pid),
+      carried: carried ?? [],
+    };
   }
 
   async fullAt(signal: AbortSignal): Promise<number | undefined> {
@@ -33,6 +45,8 @@ export class PgBouncerSessions implements SessionControl {
   }
 
   async beginClosing(signal: AbortSignal): Promise<void> {
+    // These commands would close the relay's sessions too. One from before the relay ends with its server.
+    if (await this.#isRelayed(signal)) return;
     const { connections } = this.#bouncer;
     const clients = await connections.clients(signal);
     this.#closing = new Set(clients.filter(({ isLinked }) => isLinked).map(({ id }) => id));
@@ -63,7 +77,13 @@ export class PgBouncerSessions implements SessionControl {
     this.#closing = new Set();
   }
 
-  closeOutdated(signal: AbortSignal): Promise<void> {
-    return this.#bouncer.overrides.declare('outdated-sessions', { server_fast_close: '1' }, signal);
+  async closeOutdated(signal: AbortSignal): Promise<void> {
+    if (!(await this.#isRelayed(signal)))
+      await this.#bouncer.overrides.declare('outdated-sessions', { server_fast_close: '1' }, signal);
+  }
+
+  async #isRelayed(signal: AbortSignal): Promise<boolean> {
+    const bouncer = this.#bouncer;
+    return bouncer.lane !== undefined && (await bouncer.databases(signal)).some(({ isRelayed }) => isRelayed);
   }
 }

@@ -19,7 +19,7 @@ const withoutPooling = (parameters: readonly Parameter[]): readonly Parameter[] 
   parameters.filter(([name]) => !POOLING.test(name));
 
 /** The session endpoint gives each client a new backend of its own, as a direct connection does. */
-export function sessionIni({ ini, view, isRecent }: Derivation): Derived {
+export function sessionIni({ ini, view, isRecent, isRelayed }: Derivation): Derived {
   // PgBouncer can apply only the settings that PostgreSQL reports to its clients. It would silently ignore others.
   const tracked = [
     settingsOf(ini)['track_extra_parameters'] ?? 'IntervalStyle',
@@ -45,6 +45,8 @@ export function sessionIni({ ini, view, isRecent }: Derivation): Derived {
       max_user_connections: 0,
       // Before 1.24, every RELOAD marks TLS connections for closing. So pgcm turns this on only when it wants that.
       server_fast_close: 0,
+      // The relay makes logins wait in a pause, and has a limit of its own.
+      ...(isRelayed === true && { server_connect_timeout: 0 }),
       // pgcm uses transaction pooling while it closes sessions. PgBouncer must not rename statements or reset a session then.
       ...(isRecent ? { max_prepared_statements: 0, server_reset_query_always: 0 } : {}),
     },

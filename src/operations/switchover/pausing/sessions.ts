@@ -1,9 +1,15 @@
 import { describeError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { OpenTransaction } from '../../../domain/checks/inspection.js';
+import type { ProxyState } from '../../../domain/cluster/switchover.js';
 import type { ProxyListing } from '../../../domain/stores.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { countSessions, sessionPids } from '../../../checks/findings/endpoints.js';
+import {
+  carriedPids,
+  countSessions,
+  directSessionPids,
+  sessionPids,
+} from '../../../checks/findings/endpoints.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, runWithDeadline, sleep } from '../../../util/time/deadline.js';
 import { hasPausedNow } from '../acknowledgements.js';
@@ -32,44 +38,59 @@ export function sessionsOf({ watched }: SwitchoverContext): ReadonlySet<number> 
 }
 
 /**
- * Ends the idle sessions, and has the proxies close the others at the end of their transactions. Call this when all
- * pooled clients are paused: an attempt to pause that fails then costs no session. Sessions never prevent the move, so
- * only an interrupt throws.
+ * Lets the transactions of the session endpoints end. The relays then hold their sessions. Of the others, this ends the
+ * idle ones, and has the proxies close the rest. Call this when all pooled clients are paused: an attempt to pause that
+ * fails then costs no session. Sessions never prevent the move, so only an interrupt throws.
  * @param request writes the pause request again, with the order to close the sessions
  */
-export async function closeSessions(
+export async function awaitSessions(
   context: SwitchoverContext,
   request: (signal: AbortSignal) => Promise<unknown>,
   signal: AbortSignal,
 ): Promise<void> {
-  const all = sessionsOf(context);
-  if (all.size === 0) return;
-  const { log, options, pausing } = context;
-  log.info(events.sessionsClose, { sessions: all.size }, `closing ${countSessions(all.size)}`);
+  const { log, options, pausing, watched } = context;
+  const proxies = watched?.proxies.newest?.proxies ?? [];
+  const [direct, carried] = [directSessionPids(proxies), unreadIn(proxies, context)];
+  if (direct.size > 0)
+    log.info(events.sessionsClose, { sessions: direct.size }, `closing ${countSessions(direct.size)}`);
   // Leave the move at least half of the time that the pause may last.
   const paused = pausing === undefined ? 0 : monotonic() - pausing.since;
   const left = options.pauseExpiry === 'never' ? Infinity : options.pauseExpiry / 2 - paused;
   const end = monotonic() + Math.min(spanOf(options.pauseTimeout), left);
-  const pids = await endIdle(context, all, signal);
-  if (pids.size === 0) return;
+  const busy = direct.size === 0 ? direct : await endIdle(context, direct, signal);
+  if (busy.size + carried.size === 0) return;
   const goOn = (error: unknown): readonly OpenTransaction[] => {
     if (signal.aborted) throw error;
     const text = 'some sessions may end with the old primary, even in the middle of a transaction';
     log.warn(events.sessionsClose, { error: describeError(error) }, text);
     return [];
   };
+  const answerTime = ANSWER_TIMEOUT + exchangeDelay(context);
+  if (busy.size > 0)
+    await runWithDeadline('asking the proxies to close the sessions', answerTime, signal, async (on) => {
+      await request(on);
+      await watched?.proxies.until((listing) => allClose(listing, context) || undefined, on);
+    }).catch(goOn);
+  // One slow proxy must not cost the open transactions their time, or their place in the report.
+  const aborted = await untilEnded(context, busy.union(carried), end, signal).catch(goOn);
+  for (const transaction of aborted) noteAborted(context, transaction);
+  const lost = new Set(aborted.map(({ pid }) => pid));
+  if (carried.isSubsetOf(lost)) return;
+  const readingTime = Math.max(answerTime, end - monotonic());
   await runWithDeadline(
-    'asking the proxies to close the sessions',
-    ANSWER_TIMEOUT + exchangeDelay(context),
+    'waiting until the relays have read the sessions',
+    readingTime,
     signal,
     async (on) => {
-      await request(on);
-      await context.watched?.proxies.until((listing) => allClose(listing, context) || undefined, on);
+      await watched?.proxies.until((now) => unreadIn(now.proxies, context).isSubsetOf(lost) || undefined, on);
     },
   ).catch(goOn);
-  // One slow proxy must not cost the open transactions their time, or their place in the report.
-  const aborted = await untilEnded(context, pids, end, signal).catch(goOn);
-  for (const transaction of aborted) noteAborted(context, transaction);
+}
+
+/** The sessions of the session endpoints that a relay must still read. */
+function unreadIn(proxies: readonly ProxyState[], context: SwitchoverContext): ReadonlySet<number> {
+  const paused = proxies.filter((proxy) => hasPausedNow(proxy, context));
+  return sessionPids(paused).intersection(carriedPids(paused));
 }
 
 /**
@@ -98,7 +119,7 @@ async function endIdle(
 
 function allClose({ proxies }: ProxyListing, context: SwitchoverContext): boolean {
   return proxies
-    .filter((proxy) => hasPausedNow(proxy, context) && (proxy.backends?.sessions.length ?? 0) > 0)
+    .filter((proxy) => hasPausedNow(proxy, context) && directSessionPids([proxy]).size > 0)
     .every(({ pause }) => pause.kind === 'paused' && pause.closesSessions === true);
 }
 

@@ -1,7 +1,7 @@
 import { PgcmError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Limit, Milliseconds } from '../../../domain/time.js';
-import { countSessions, sessionPids } from '../../../checks/findings/endpoints.js';
+import { carriedPids, countSessions, directSessionPids } from '../../../checks/findings/endpoints.js';
 import { proxiesOf } from '../../../checks/observe.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, runWithDeadline, sleep } from '../../../util/time/deadline.js';
@@ -16,7 +16,7 @@ import { FIRST_ATTEMPT, pauseAll, pauseNode, prepare, requestPause } from '../pa
 import { nameBlockers, remainingTransactions } from '../pausing/blockers.js';
 import { QuietMoments } from '../pausing/quiet-moment.js';
 import { renewConnections } from '../pausing/renewal.js';
-import { closeSessions } from '../pausing/sessions.js';
+import { awaitSessions } from '../pausing/sessions.js';
 import type { SwitchoverStep } from '../pipeline.js';
 import { catchUp } from './catch-up.js';
 import { checkpoint } from './checkpoint.js';
@@ -45,7 +45,7 @@ const SLOW_SEARCH: Milliseconds = 500;
  * One long transaction would make all other clients wait. So the step waits for a quiet moment, and begins with a short
  * attempt. With --force, it makes one attempt of full length at once.
  *
- * Once all pooled clients are paused, the step has the sessions of the session endpoints closed.
+ * Once all pooled clients are paused, the step waits for the sessions of the session endpoints.
  */
 export const pause: SwitchoverStep<SwitchoverContext> = {
   name: 'pause',
@@ -59,8 +59,10 @@ export const pause: SwitchoverStep<SwitchoverContext> = {
       options.force || options.quietTimeout === 0
         ? ''
         : `wait at most ${formatDuration(options.quietTimeout)} for a quiet moment; `;
-    const { size } = sessionPids(proxies);
-    const sessions = size === 0 ? '' : `; then close ${countSessions(size)}`;
+    const [carried, closed] = [carriedPids(proxies).size, directSessionPids(proxies).size];
+    const sessions =
+      (carried === 0 ? '' : `; hold ${countSessions(carried)} in the relays`) +
+      (closed === 0 ? '' : `; then close ${countSessions(closed)}`);
     return `${ended}${quiet}pause the clients of ${proxies.length} proxies (${ids}) and of the nodes without a proxy, ${limit}${sessions}`;
   },
   async run(context, signal) {
@@ -90,7 +92,7 @@ export const pause: SwitchoverStep<SwitchoverContext> = {
         throw abortError(signal, 'waiting for the next attempt');
     }
     const order = { timeout: spanOf(options.pauseTimeout), closeSessions: true };
-    await closeSessions(context, (on) => requestPause(context, order, on), signal);
+    await awaitSessions(context, (on) => requestPause(context, order, on), signal);
   },
   undo: release,
 };

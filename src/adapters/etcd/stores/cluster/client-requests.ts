@@ -3,17 +3,18 @@ import type { ClientsRequest } from '../../../../domain/observation/clients.js';
 import type { Limit } from '../../../../domain/time.js';
 import type { Etcd } from '../../client/client.js';
 import { follow } from '../../client/watch.js';
-import { duration, id, object, RecordReader, text } from '../json-record.js';
+import { duration, flag, id, RecordReader, sparse, text } from '../json-record.js';
 import { keys } from '../keys.js';
 import { StoredRecord } from '../stored-record.js';
 
 export const clientsRequest = new StoredRecord<ClientsRequest>(
   'request for the clients',
   4_096,
-  object({
+  sparse({
     id: id('The id of the request.'),
     api: text(256, 'The failover API to which each proxy sends its clients, as HOST:PORT.'),
     spread_ms: duration('Each proxy first waits for a random part of this time.'),
+    surveys: flag('True if each relay should first read its sessions, for a dry run.').optional(),
   }),
 );
 

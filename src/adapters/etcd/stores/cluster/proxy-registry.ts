@@ -31,6 +31,7 @@ import { refuseNewer, StoredRecord, whyNewer } from '../stored-record.js';
 import { keys } from '../keys.js';
 import type { Failure } from '../../../../domain/checks/rehearsal.js';
 import { poolFields } from './pool-records.js';
+import { relayState } from './relay-record.js';
 import { proxyRehearsal } from './rehearsal-records.js';
 import { BOUNCER_GONE } from '../../../../domain/checks/inspection.js';
 
@@ -161,9 +162,14 @@ export const proxyState = new StoredRecord<ProxyState>(
         8,
         'The endpoints besides the pooled one. Absent if there are none.',
       ).optional(),
-      backends: object({
+      backends: sparse({
         pooled: list(count('a process id'), 2_000, 'The backends of the pooled PgBouncers.'),
         sessions: list(count('a process id'), 2_000, 'The backends of the session endpoint.'),
+        carried: list(
+          count('a process id'),
+          2_000,
+          'The backends whose sessions the relay carries. In a pause, those that it has read leave all lists.',
+        ).optional(),
       })
         .optional()
         .meta({
@@ -183,6 +189,7 @@ export const proxyState = new StoredRecord<ProxyState>(
         'For each endpoint, the worst queue that has had waits of a second or more for 10 s. Up to 10 s old. Absent if there is none.',
       ).optional(),
       ...poolFields,
+      relay: relayState,
       pooled_tools: list(
         object({
           user: text(256, 'The role.'),

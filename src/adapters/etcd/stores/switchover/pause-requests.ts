@@ -9,7 +9,7 @@ import type { Etcd } from '../../client/client.js';
 import { GuardedKey, type GuardedOutcome } from '../../client/guarded-key.js';
 import type { Compare } from '../../client/kv.js';
 import { follow, type ReadOptions } from '../../client/watch.js';
-import { choice, count, duration, flag, id, list, revision, sparse } from '../json-record.js';
+import { choice, count, duration, flag, id, list, revision, sparse, text } from '../json-record.js';
 import { refuseNewer, StoredRecord } from '../stored-record.js';
 import { keys } from '../keys.js';
 import { lockLostError } from './lock-key.js';
@@ -54,6 +54,10 @@ export const pauseRequest = new StoredRecord<PauseRequest>(
       ).optional(),
       rehearsal: id(
         'Asks each proxy to try all members now, and to report this id with the results. Before the first pause, the request has the phase `abort` and the attempt 0, and asks for nothing else.',
+      ).optional(),
+      target: text(
+        64,
+        "With the rehearsal before a move: the target's address. Each relay reads its sessions, and logs in there.",
       ).optional(),
     },
     'release',

@@ -19,6 +19,12 @@ export interface RelayOrders {
   readonly tls: RelayTls;
   /** The entries of PgBouncer's list of users, as bytes. */
   readonly secrets: ReadonlyMap<string, string>;
+  /** A new session beyond this number is refused. */
+  readonly mostSessions?: number | undefined;
+  /** Settings for the startup message of each new session, as bytes. A client's own come after them. */
+  readonly startup?: Readonly<Record<string, string>> | undefined;
+  /** All that PgBouncer may have in track_extra_parameters. The last name stands for exactly this list. */
+  readonly tracked?: readonly string[] | undefined;
 }
 
 export interface RelaySessionSummary {
@@ -29,6 +35,8 @@ export interface RelaySessionSummary {
   readonly application: string;
   readonly server: RelayTarget | undefined;
   readonly pid: number | undefined;
+  /** The local port of the connection to its backend, which is `client_port` in pg_stat_activity. */
+  readonly port: number | undefined;
   /** `held` means that its state has been read, and that its backend may go. */
   readonly activity: 'idle' | 'busy' | 'held';
   readonly moves: number;

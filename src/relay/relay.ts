@@ -4,6 +4,7 @@ import { setImmediate, setTimeout as delay } from 'node:timers/promises';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/time/clock.js';
 import { LOGIN_TIMEOUT } from './carrier.js';
+import { LoginDesk, type RelayPool } from './login/desk.js';
 import type { CarryObstacle } from './obstacle.js';
 import type { RelaySessionSummary, RelayOrders } from './orders.js';
 import { RelaySession, type SessionHome } from './session.js';
@@ -11,8 +12,8 @@ import { StoredCodeCache } from './state/stored-code.js';
 import { isSameTarget } from './wire/connect.js';
 import { CANCEL_REQUEST, GSS_REQUEST, SSL_REQUEST } from './wire/frames.js';
 
-/** PostgreSQL's own limit. */
-const LONGEST_STARTUP = 10_000;
+/** PostgreSQL's own limit, and as much for the placeholders that PgBouncer adds for a replication client. */
+const LONGEST_STARTUP = 20_000;
 const BACKGROUND_JOBS = 2;
 const HEAD_START: Milliseconds = 1_000;
 const REMEMBERED_CLOSINGS = 1_000;
@@ -30,6 +31,8 @@ export interface RelayReport {
   readonly sessions: readonly RelaySessionSummary[];
   /** The latest sessions that the relay has closed. */
   readonly closed: readonly RelaySessionSummary[];
+  /** The pools whose last client PgBouncer has welcomed with outdated defaults. RECONNECT cures that. */
+  readonly stalePools: readonly RelayPool[];
 }
 
 /** Stands between the PgBouncer of a session endpoint and PostgreSQL, and carries sessions to another server. */
@@ -37,6 +40,7 @@ export class SessionRelay implements SessionHome {
   orders = NO_ORDERS;
   isPaused = false;
   readonly codes = new StoredCodeCache();
+  readonly logins = new LoginDesk();
   readonly #server = createServer((client) => this.#greet(client, ++this.#lastId));
   readonly #sessions = new Set<RelaySession>();
   readonly #closed: RelaySessionSummary[] = [];
@@ -65,6 +69,7 @@ export class SessionRelay implements SessionHome {
   obey(orders: RelayOrders): void {
     const { next, servers } = this.orders;
     this.orders = orders;
+    this.logins.follow(orders);
     this.isPaused = orders.pauseFor !== undefined;
     clearTimeout(this.#pauseTimer);
     if (this.isPaused)
@@ -109,7 +114,7 @@ export class SessionRelay implements SessionHome {
     const sessions = [...this.#sessions]
       .map(({ summary }) => summary)
       .sort((one, other) => one.id - other.id);
-    return { sessions, closed: [...this.#closed] };
+    return { sessions, closed: [...this.#closed], stalePools: [...this.logins.stale.values()] };
   }
 
   later(work: () => Promise<unknown>): void {

@@ -5,12 +5,14 @@ import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/time/clock.js';
 import { sleep } from '../util/time/deadline.js';
 import { Carrier, LOGIN_TIMEOUT } from './carrier.js';
+import type { LoginHome } from './login/first-backend.js';
+import { Opening, type OpeningOwner } from './login/opening.js';
 import { CarryObstacle } from './obstacle.js';
-import type { RelaySessionSummary, RelayOrders } from './orders.js';
+import type { RelaySessionSummary } from './orders.js';
 import { StateEvidence, WINDOW } from './state/evidence.js';
 import { readLogin, readState, type CarriedState } from './state/read-state.js';
 import type { StoredCodeCache } from './state/stored-code.js';
-import { Backend, type BackendOwner } from './wire/backend.js';
+import type { Backend, BackendOwner } from './wire/backend.js';
 import { connectTo, isSameTarget, type RelayTarget } from './wire/connect.js';
 import * as wire from './wire/frames.js';
 import { FirstLogin } from './wire/login.js';
@@ -20,9 +22,7 @@ const RETRY: Milliseconds = 100;
 const ADMIN_SHUTDOWN = '57P01';
 const CRASH_SHUTDOWN = '57P02';
 
-export interface SessionHome {
-  readonly orders: RelayOrders;
-  readonly isPaused: boolean;
+export interface SessionHome extends LoginHome {
   readonly codes: StoredCodeCache;
   /** Runs work for which no client waits, a few at a time. */
   later(work: () => Promise<unknown>): void;
@@ -37,10 +37,10 @@ const obstacleOf = (error: unknown): CarryObstacle =>
  * One connection of PgBouncer, and its backend. Bytes pass through as they come. The relay holds the session only while
  * it is idle outside of a transaction, so a client's message goes to exactly one backend, once.
  */
-export class RelaySession implements BackendOwner, wire.FrameReader {
+export class RelaySession implements BackendOwner, OpeningOwner, wire.FrameReader {
   readonly id: number;
-  /** The key of its first backend stays the client's key for cancel requests. */
-  key: string | undefined;
+  /** PgBouncer's key for cancel requests, whichever backend the session has. */
+  readonly key: string;
   readonly #home: SessionHome;
   readonly #client: Socket;
   readonly #login: FirstLogin;
@@ -48,6 +48,8 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
   readonly #framer = new wire.Framer(this);
   readonly #pipeline = new Pipeline();
   readonly #evidence = new StateEvidence();
+  /** Undefined once the session has its backend. */
+  #opening: Opening | undefined;
   #backend: Backend | undefined;
   /** What the client has sent, and no server has seen. Its socket is paused meanwhile. */
   #waiting: Buffer[] = [];
@@ -68,7 +70,6 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
   #moves = 0;
   /** Whether the relay wants the session to stop at the end of its transaction. */
   #isWanted = true;
-  #isNew = true;
   #wantsReading = false;
   #isClientBetweenMessages = true;
   #hasQuit = false;
@@ -81,6 +82,8 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
     this.#login = new FirstLogin(startup);
     this.#carrier = new Carrier(this.#login);
     if (this.#login.parameters.has('replication')) this.#evidence.doubt = new CarryObstacle('replication');
+    this.#opening = new Opening(id, client, this.#login, home, this);
+    this.key = this.#opening.key.toString('latin1');
     client.on('data', (chunk: Buffer) => this.#fromClient(chunk));
     client.on('drain', () => this.#backend?.socket.resume());
     client.on('close', () => this.close());
@@ -106,6 +109,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
       application: this.#backend?.parameters.get('application_name') ?? '',
       server: this.#backend?.server,
       pid: this.#backend?.isOpen === true ? this.#backend.pid : undefined,
+      port: this.#backend?.isOpen === true ? this.#backend.socket.localPort : undefined,
       activity: isHeld ? 'held' : this.#isIdle ? 'idle' : 'busy',
       moves: this.#moves,
       obstacle: obstacle && { reason: obstacle.reason, detail: obstacle.detail },
@@ -139,6 +143,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
     const from = this.#backend?.isOpen === true && !this.#mustLeave ? [] : servers;
     this.#carrier.keepOnly(next === undefined ? from : [next, ...from]);
     if (this.#attempt !== undefined && !this.#isServed(this.#attempt.server)) this.#attempt.stop.abort();
+    this.#opening?.follow();
     this.#advance();
   }
 
@@ -150,7 +155,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
     this.#found.login = undefined;
     this.#advance();
     await this.#work;
-    if (this.#isClosed || this.#isNew) return;
+    if (this.#isClosed || this.#opening !== undefined) return;
     await this.#login.again(this.#home.orders.secrets.get(this.#login.user)).catch((error: unknown) => {
       this.#found.login = obstacleOf(error);
     });
@@ -158,7 +163,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
 
   async logInEarly(): Promise<void> {
     const { orders } = this.#home;
-    if (orders.next === undefined || this.#isClosed || this.#isNew || this.#doubt !== undefined) return;
+    if (orders.next === undefined || this.#isClosed || this.#doubt !== undefined) return;
     if (this.#backend === undefined || isSameTarget(this.#backend.server, orders.next)) return;
     await this.#carrier.prepare(orders.next, orders).catch((error: unknown) => {
       if (obstacleOf(error).reason !== 'server-lost') this.#found.login = obstacleOf(error);
@@ -172,7 +177,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
 
   /** Returns when the server has taken the request, so that it cannot hit a later statement. */
   async cancel(): Promise<void> {
-    if (this.#waiting.length > 0 && this.#told !== undefined)
+    if (this.#opening !== undefined || (this.#waiting.length > 0 && this.#told !== undefined))
       await (this.#onRelease ??= Promise.withResolvers()).promise;
     const backend = this.#backend;
     if (backend === undefined || this.#told !== undefined || this.#isClosed) return;
@@ -187,6 +192,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
   close(obstacle?: CarryObstacle, farewell = this.#backend?.farewell?.message): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#home.logins.admitted.delete(this.id);
     this.#home.closed(this, obstacle);
     const text = `terminating connection because pgcm cannot carry this session to another server (${obstacle?.message ?? ''})`;
     const last = obstacle === undefined ? farewell : wire.fatal(ADMIN_SHUTDOWN, text.replace(/[^ -~]/g, '?'));
@@ -194,12 +200,17 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
       this.#client.write(last);
     this.#client.destroySoon();
     this.#backend?.close();
+    this.#opening?.stop();
     this.#attempt?.stop.abort();
     this.#carrier.keepOnly([]);
     this.#onRelease?.resolve();
   }
 
   #fromClient(chunk: Buffer): void {
+    if (this.#opening !== undefined) {
+      this.#opening.inbox.add(chunk);
+      return;
+    }
     if (!this.#isWanted && this.#waiting.length === 0) {
       this.#send(chunk);
       return;
@@ -226,7 +237,6 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
   }
 
   read(type: string, body: Buffer, isFirst: boolean, isLast: boolean): void {
-    if (type === 'p') this.#login.answered(body);
     this.#hasQuit ||= type === 'X';
     const done = this.#evidence.read(type, body, isFirst, isLast);
     if (isLast) this.#pipeline.sent(type, done);
@@ -236,8 +246,6 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
     this.#pipeline.received(type, type === 'Z' ? String.fromCharCode(body[0] ?? 0) : '');
     if (type === 'Z' && this.#pipeline.isAnswered) this.#evidence.settle();
     else if (type === 'S') this.#evidence.reported(wire.stringAt(body, 0));
-    else if (type === 'R') this.#login.asked(body);
-    else if (type === 'K') this.key = body.toString('latin1');
     else if (type === 'E' && this.#evidence.lost.sequences) {
       // No statement can set currval without changing the sequence. Its loss shows only as this error.
       const fields = wire.fieldsOf(body);
@@ -278,10 +286,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
     if (this.#isClosed || this.#work !== undefined) return;
     const backend = this.#backend;
     const { isPaused } = this.#home;
-    if (backend === undefined) {
-      if (!isPaused) this.#connect();
-      return;
-    }
+    if (backend === undefined) return;
     const { isUncertain } = this.#pipeline;
     // An answer may still come, and must not be taken for one to the relay. So such a session is never borrowed.
     if (isUncertain && this.#isIdle) {
@@ -292,8 +297,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
       }
       this.#home.changed();
     }
-    this.#isWanted =
-      this.#isNew || isPaused || this.#mustLeave || this.#wantsReading || this.#told !== undefined;
+    this.#isWanted = isPaused || this.#mustLeave || this.#wantsReading || this.#told !== undefined;
     if (this.#told === undefined) {
       if (!this.#isWanted || !this.#isIdle || isUncertain) {
         this.#flush();
@@ -304,8 +308,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
     }
     const reading = this.#reading;
     const stays = !this.#mustLeave && !this.#isAdrift;
-    if (this.#isNew) this.#start(this.#meet(backend));
-    else if (this.#needsReading) this.#start(this.#read(backend));
+    if (this.#needsReading) this.#start(this.#read(backend));
     else if (!stays && reading instanceof CarryObstacle) this.close(reading);
     else if (isPaused) this.#home.changed();
     else if (stays) this.#release(backend);
@@ -327,8 +330,7 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
     const pipeline = this.#pipeline;
     for (let chunk; (chunk = this.#waiting[0]) !== undefined;) {
       const mayRest = pipeline.isComplete && (!pipeline.isAnswered || pipeline.status === 'I');
-      const isLoggingIn = this.#isNew && this.#backend?.pid === 0;
-      if (this.#isWanted && mayRest && !isLoggingIn && this.#framer.isBetweenMessages) return;
+      if (this.#isWanted && mayRest && this.#framer.isBetweenMessages) return;
       this.#waiting.shift();
       this.#send(chunk);
     }
@@ -366,33 +368,25 @@ export class RelaySession implements BackendOwner, wire.FrameReader {
     backend.socket.on('drain', () => this.#advance());
   }
 
-  #connect(): void {
-    const attempt = this.#choose();
-    if (attempt === undefined) return;
-    const { server, stop } = attempt;
-    const signal = AbortSignal.any([stop.signal, AbortSignal.timeout(LOGIN_TIMEOUT)]);
-    const connected = (socket: Socket): void => {
-      socket.write(this.#login.startup);
-      this.#adopt(new Backend(socket, server));
-    };
-    const failed = (error: unknown): void => {
-      const text = `pgcm cannot connect to ${server.host}, port ${server.port}: ${describeError(error)}`;
-      if (!stop.signal.aborted) this.close(undefined, wire.fatal('08006', text));
-    };
-    this.#start(connectTo(server, this.#home.orders.tls, signal).then(connected, failed));
+  begin(backend: Backend, bytes: Buffer): void {
+    this.#opening = undefined;
+    this.#adopt(backend);
+    this.#pipeline.received('Z', 'I');
+    // The client has only the welcome of its pool, so it is told all values.
+    this.#told = new Map();
+    this.#fromClient(bytes);
   }
 
   /** Notes how things stand before the client's first statement. A failure costs only the chance to be carried. */
-  async #meet(backend: Backend): Promise<void> {
+  async meet(backend: Backend, connectQuery: Buffer | undefined): Promise<void> {
     try {
       if (this.#doubt !== undefined) return;
       const { version, defaults } = await readLogin(backend);
       this.#carrier.defaults = defaults;
       this.#evidence.learn(await this.#home.codes.get(backend, this.#login.database, version));
+      if (connectQuery !== undefined) this.#evidence.read('Q', connectQuery, true, true);
     } catch (error) {
-      this.#evidence.doubt = obstacleOf(error);
-    } finally {
-      this.#isNew = false;
+      if (backend.isOpen) this.#evidence.doubt = obstacleOf(error);
     }
   }
 

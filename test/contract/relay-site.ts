@@ -2,6 +2,8 @@ import assert from 'node:assert/strict';
 import { chmodSync, copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createSecureContext } from 'node:tls';
+import type { BouncerSettings } from '../../src/adapters/pgbouncer/endpoints/derive.js';
+import { relayedSettings, trackedByRelay } from '../../src/adapters/pgbouncer/endpoints/relayed-settings.js';
 import type { RelaySessionSummary, RelayOrders } from '../../src/relay/orders.js';
 import { SessionRelay } from '../../src/relay/relay.js';
 import type { RelayTarget } from '../../src/relay/wire/connect.js';
@@ -14,6 +16,13 @@ import { serverFolder } from './server-process.js';
 import { WireClient } from './wire-client.js';
 
 export const PASSWORD = 'pässword';
+
+type Startup = Readonly<Record<string, string>>;
+
+export const iniLines = (settings: BouncerSettings): string =>
+  Object.entries(settings)
+    .map(([name, value]) => `${name} = ${value}\n`)
+    .join('');
 
 export interface RelaySite {
   readonly postgres: PostgresServer;
@@ -33,6 +42,8 @@ export interface RelaySite {
   /** Connects through PgBouncer and the relay. */
   connect(user?: string, database?: string): Promise<WireClient>;
   connectDirectly(user?: string, database?: string): Promise<WireClient>;
+  /** Logs in as `app` with these startup parameters, through this PgBouncer or directly. The login may be refused. */
+  attempt(way: PgBouncerServer | 'directly', startup?: Startup): Promise<WireClient>;
   /** Changes these parts of the relay's orders. */
   order(changes: Partial<RelayOrders>): void;
   settled(): Promise<void>;
@@ -47,6 +58,9 @@ export interface RelaySite {
 export interface RelaySiteOptions {
   readonly settings?: Readonly<Record<string, string>>;
   readonly bouncerSettings?: string;
+  /** What the template has in [pgbouncer]. */
+  readonly template?: BouncerSettings;
+  /** The default is `new`. */
   readonly version?: PgBouncerVersion;
 }
 
@@ -80,11 +94,13 @@ export async function startRelaySite(options: RelaySiteOptions = {}): Promise<Re
   const socket = join(folder.path, '.s.PGSQL.5432');
   await relay.listen(socket);
   chmodSync(socket, 0o777);
+  const { version = 'new', template = {} } = options;
+  const relayed = { settings: template, isRecent: version === 'new', isAllRelayed: true };
   const bouncer = await startPgBouncer({
     databases: `* = host=${folder.path} port=5432`,
-    settings: `auth_file = ${users}\npool_mode = session\nserver_lifetime = 0\nserver_login_retry = 0
+    settings: `auth_file = ${users}\npool_mode = session\n${iniLines(relayedSettings(relayed))}
 default_pool_size = 10000\nmax_client_conn = 2000\n${options.bouncerSettings ?? ''}`,
-    ...(options.version && { version: options.version }),
+    version,
   });
   const { port } = postgres;
   const targets = [
@@ -122,6 +138,13 @@ default_pool_size = 10000\nmax_client_conn = 2000\n${options.bouncerSettings ?? 
       WireClient.connect({ host: '127.0.0.1', port: bouncer.port }, { user, database }).then(keep),
     connectDirectly: (user = 'app', database = 'postgres') =>
       WireClient.connect({ path: join(postgres.folder, `.s.PGSQL.${port}`) }, { user, database }).then(keep),
+    attempt: (way, startup = {}) =>
+      WireClient.attempt(
+        way === 'directly'
+          ? { path: join(postgres.folder, `.s.PGSQL.${port}`) }
+          : { host: '127.0.0.1', port: way.port },
+        { user: 'app', database: 'postgres', ...startup },
+      ).then(keep),
     order: (changes) => relay.obey({ ...relay.orders, ...changes }),
     settled: async () => assert.ok(await relay.settled(AbortSignal.timeout(60_000)), 'the relay settles'),
     move: async () => {
@@ -148,7 +171,13 @@ default_pool_size = 10000\nmax_client_conn = 2000\n${options.bouncerSettings ?? 
   await site.sql(`ALTER ROLE postgres PASSWORD '${PASSWORD}'; CREATE ROLE tenant;
     CREATE ROLE app LOGIN PASSWORD '${PASSWORD}' IN ROLE tenant; GRANT ALL ON SCHEMA public TO PUBLIC`);
   const tls = { mode: 'verify-full', context: createSecureContext({ ca: readFileSync(ca) }) } as const;
-  site.order({ servers: [targets[0]], drainFor: 60_000, patience: 60_000, tls });
+  site.order({
+    servers: [targets[0]],
+    drainFor: 60_000,
+    patience: 60_000,
+    tls,
+    tracked: trackedByRelay(relayed),
+  });
   await site.setSecrets({ app: PASSWORD, postgres: PASSWORD });
   return site;
 }

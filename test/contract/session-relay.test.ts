@@ -44,6 +44,19 @@ describe('the relay', () => {
     await client.run('SET app.x = 1');
     return client;
   };
+  /** A refusal is the answer to the login, or to the first statement. */
+  const logInAtRelay = async (password: string): Promise<string> => {
+    const client = clientOf({ host: site.folder, port: 5432, user: 'app', password });
+    try {
+      await client.connect();
+      await client.query('SELECT 1');
+      return 'admitted';
+    } catch (error) {
+      return (error as { code: string }).code;
+    } finally {
+      await client.end();
+    }
+  };
   const assertCarried = async (client: WireClient): Promise<void> => {
     await site.move();
     assert.equal(await client.value('SHOW app.x'), '1');
@@ -108,20 +121,14 @@ describe('the relay', () => {
   });
 
   it('admits nobody without the password, although it has the list of users', async () => {
-    const client = clientOf({ host: site.folder, port: 5432, user: 'app', password: 'wrong' });
-    await assert.rejects(client.connect(), { code: '28P01' });
+    await open();
+    assert.equal(await logInAtRelay('wrong'), '28P01');
   });
 
   it('verifies the name and the CA of a server', async () => {
     const logIn = async (changes: Partial<RelayOrders>): Promise<unknown> => {
       site.relay.obey({ ...usual, ...changes });
-      const client = clientOf({ host: site.folder, port: 5432, user: 'app', password: PASSWORD });
-      const code = await client.connect().then(
-        () => 'admitted',
-        (error: unknown) => (error as { code: string }).code,
-      );
-      await client.end();
-      return code;
+      return logInAtRelay(PASSWORD);
     };
     const servers = [{ host: '127.0.0.3', port: site.postgres.port }];
     const context = createSecureContext({ ca: selfSigned('another').cert });

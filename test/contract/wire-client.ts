@@ -52,6 +52,8 @@ export class WireClient {
   readonly socket: Socket;
   readonly parameters = new Map<string, string>();
   isClosed = false;
+  /** The SQLSTATE and the text of the first FATAL error. */
+  fatal: string | undefined;
   #key: Buffer = Buffer.alloc(0);
   #chunks: Buffer[] = [];
   #missing = 5;
@@ -60,11 +62,15 @@ export class WireClient {
   readonly #address: NetConnectOpts;
 
   static async connect(address: NetConnectOpts, parameters: Record<string, string>): Promise<WireClient> {
+    const client = await WireClient.attempt(address, parameters);
+    assert.ok(!client.isClosed, `the login failed: ${client.fatal ?? ''}`);
+    return client;
+  }
+
+  /** Also returns a client whose login is refused. */
+  static async attempt(address: NetConnectOpts, parameters: Record<string, string>): Promise<WireClient> {
     const client = new WireClient(address);
-    const answer = await client.exchange([
-      message('', int(4, 196_608), ...Object.entries(parameters).flat(), ''),
-    ]);
-    assert.ok(!client.isClosed, `the login failed: ${String(answer.at(-1)?.body)}`);
+    await client.exchange([message('', int(4, 196_608), ...Object.entries(parameters).flat(), '')]);
     return client;
   }
 
@@ -87,6 +93,8 @@ export class WireClient {
     for (let end = needed(); end <= bytes.length; bytes = bytes.subarray(end), end = needed()) {
       const [type, body] = [bytes.toString('latin1', 0, 1), bytes.subarray(5, end)];
       const [name = '', value = ''] = type === 'S' ? body.toString().split('\0') : [];
+      if (type === 'E' && body.includes('SFATAL\0'))
+        this.fatal ??= `${errorCode({ type, body }) ?? ''} ${/\0M([^\0]*)/.exec(body.toString())?.[1] ?? ''}`;
       if (type === 'S') this.parameters.set(name, value);
       else if (type === 'K') this.#key = body;
       else this.#messages.push({ type, body });

@@ -114,7 +114,7 @@ export function stagesFor(environment: NodeJS.ProcessEnv): readonly Stage[] {
       'contract',
       oneOf(
         'server-(create|promote|rewind|run)|failover-slots|recovery-wal|native-import(-traps)?|import-(answers|daily-work|migrations|rights|stream|sweep)',
-        'session-relay(-state|-random)?',
+        'session-relay(-state|-random|-logins)?|endpoint-parity',
       ),
       { PGCM_POSTGRESQL: newestPostgresql },
     ),

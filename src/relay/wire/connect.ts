@@ -18,6 +18,16 @@ export interface RelayTls {
 
 const KEEPALIVE: Milliseconds = 5_000;
 
+/** The server answers, but not with the TLS that is required. Another attempt would end in the same way. */
+export class UntrustedServer extends Error {
+  readonly code: string | undefined;
+
+  constructor(message: string, code?: string) {
+    super(message);
+    this.code = code;
+  }
+}
+
 export function isSameTarget(one: RelayTarget, other: RelayTarget): boolean {
   return one.host === other.host && one.port === other.port;
 }
@@ -37,7 +47,7 @@ export async function connectTo(server: RelayTarget, tls: RelayTls, signal: Abor
     // More than one byte would be text that someone has put in front of the encryption.
     const answer = String((await once(socket, 'data', waiting))[0]);
     if (answer === 'N' && tls.mode === 'prefer') return socket;
-    if (answer !== 'S') throw new Error('the server does not offer TLS');
+    if (answer !== 'S') throw new UntrustedServer('the server does not offer TLS');
     const secure = connectTls({
       socket,
       host,
@@ -45,7 +55,10 @@ export async function connectTo(server: RelayTarget, tls: RelayTls, signal: Abor
       rejectUnauthorized: tls.mode.startsWith('verify'),
       checkServerIdentity: tls.mode === 'verify-full' ? checkServerIdentity : () => undefined,
     }).on('error', () => undefined);
-    await once(secure, 'secureConnect', waiting);
+    await once(secure, 'secureConnect', waiting).catch((error: unknown) => {
+      const { message, code } = error as NodeJS.ErrnoException;
+      throw Boolean(secure.authorizationError) ? new UntrustedServer(message, code) : error;
+    });
     return secure;
   } catch (error) {
     socket.destroy();

@@ -1,5 +1,6 @@
 import { createHash, createHmac, pbkdf2, randomBytes } from 'node:crypto';
 import { promisify } from 'node:util';
+import { isPlaceholder } from '../login/placeholders.js';
 import { CarryObstacle } from '../obstacle.js';
 import { frame, int32, stringAt, stringsIn } from './frames.js';
 
@@ -13,6 +14,8 @@ const md5 = (data: Buffer): string => createHash('md5').update(data).digest('hex
 const xor = (one: Buffer, other: Buffer): Buffer => Buffer.from(one.map((b, at) => b ^ (other[at] ?? 0)));
 const md5Answer = (hash: string, salt: Buffer): string => `md5${md5(Buffer.concat([bytes(hash), salt]))}`;
 
+export const needsAnswer = (request: Buffer): boolean => ![OK, SASL_FINAL].includes(request.readInt32BE());
+
 /** Gets the body of each authentication request, and returns the answer, if one is due. @throws CarryObstacle */
 export type Authenticator = (request: Buffer) => Buffer | undefined;
 
@@ -21,7 +24,8 @@ export type Authenticator = (request: Buffer) => Buffer | undefined;
  * of users, it yields the key for another one. So the relay can log in only where a client has proved its password.
  */
 export class FirstLogin {
-  readonly startup: Buffer;
+  /** The message with which the session's backends log in. */
+  startup: Buffer;
   readonly parameters = new Map<string, string>();
   readonly #requests: Buffer[] = [];
   readonly #answers: Buffer[] = [];
@@ -38,6 +42,19 @@ export class FirstLogin {
 
   get database(): string {
     return this.parameters.get('database') ?? this.user;
+  }
+
+  /** How far PgBouncer has come with its proof. */
+  get progress(): 'none' | 'begun' | 'done' {
+    const method = this.#requests[0]?.readInt32BE();
+    if (method === undefined) return 'none';
+    return method === OK || this.#answers.length >= (method === SASL ? 2 : 1) ? 'done' : 'begun';
+  }
+
+  /** PgBouncer's startup message with further settings. Of two values for one setting, PostgreSQL takes the last. */
+  startupWith(settings: readonly (readonly [string, string])[]): Buffer {
+    const own = [...this.parameters].filter(([, value]) => !isPlaceholder(value));
+    return frame('', this.startup.subarray(4, 8), ...own.flat(), ...settings.flat(), '');
   }
 
   asked(body: Buffer): void {

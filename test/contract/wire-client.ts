@@ -50,6 +50,7 @@ export function errorCode({ body }: WireMessage): string | undefined {
 /** A client that sends any message, and shows each answer. It can log in only where no password is asked for. */
 export class WireClient {
   readonly socket: Socket;
+  /** The ParameterStatus values, without the relay's placeholders. */
   readonly parameters = new Map<string, string>();
   isClosed = false;
   /** The SQLSTATE and the text of the first FATAL error. */
@@ -95,7 +96,8 @@ export class WireClient {
       const [name = '', value = ''] = type === 'S' ? body.toString().split('\0') : [];
       if (type === 'E' && body.includes('SFATAL\0'))
         this.fatal ??= `${errorCode({ type, body }) ?? ''} ${/\0M([^\0]*)/.exec(body.toString())?.[1] ?? ''}`;
-      if (type === 'S') this.parameters.set(name, value);
+      if (type === 'S' && value.startsWith('unset:')) this.parameters.delete(name);
+      else if (type === 'S') this.parameters.set(name, value);
       else if (type === 'K') this.#key = body;
       else this.#messages.push({ type, body });
     }

@@ -75,7 +75,7 @@ export class FirstBackend {
         return await work(server, stop.signal);
       } catch (error) {
         await this.drop();
-        const isMoving = this.#home.isPaused || this.#home.logins.mayBeStarting(server);
+        const isMoving = this.#isMoving(server);
         if (!(error instanceof LoginRefusal && (stop.signal.aborted || (error.isTransient && isMoving))))
           throw error;
         await sleep(RETRY, stop.signal);
@@ -131,6 +131,10 @@ export class FirstBackend {
   /** The backend now belongs to the session. */
   release(): void {
     this.#current = undefined;
+  }
+
+  #isMoving(server: RelayTarget): boolean {
+    return this.#home.isPaused || this.#home.logins.mayBeStarting(server);
   }
 
   #isServed(server: RelayTarget): boolean {

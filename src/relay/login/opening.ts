@@ -56,7 +56,7 @@ export class Opening {
   readonly #ordered: readonly (readonly [string, string])[];
   readonly #closed = new AbortController();
   readonly #first: FirstBackend;
-  readonly #claimed = Promise.withResolvers<void>();
+  readonly #claimed: PromiseWithResolvers<void> = Promise.withResolvers();
   #answering: Promise<unknown> | undefined;
   #connectQuery: Buffer | undefined;
   #prepared: Backend | undefined;

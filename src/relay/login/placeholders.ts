@@ -45,7 +45,7 @@ export class Placeholders {
     const reported = new Set(defaults.keys().map((name) => name.toLowerCase()));
     const replayed = [...defaults].filter(([name]) => BUILT_IN.test(name) || tracked.includes(name));
     this.#digest = createHash('sha256')
-      .update(JSON.stringify(replayed.sort()))
+      .update(replayed.map(String).sort().join('\0'))
       .digest('base64url')
       .slice(0, 4);
     this.#tracked = tracked;

@@ -57,7 +57,8 @@ export async function connectTo(server: RelayTarget, tls: RelayTls, signal: Abor
     }).on('error', () => undefined);
     await once(secure, 'secureConnect', waiting).catch((error: unknown) => {
       const { message, code } = error as NodeJS.ErrnoException;
-      throw Boolean(secure.authorizationError) ? new UntrustedServer(message, code) : error;
+      const isRejected = Boolean(secure.authorizationError);
+      throw isRejected ? new UntrustedServer(message, code) : error;
     });
     return secure;
   } catch (error) {

@@ -21,6 +21,12 @@ export interface RelayOrders {
   readonly keepAlive?: SetKeepAliveOptions;
   /** The entries of PgBouncer's list of users, as bytes. */
   readonly secrets: ReadonlyMap<string, string>;
+  /** A new session beyond this number is refused. */
+  readonly mostSessions?: number | undefined;
+  /** Settings for the startup message of each new session, as bytes. A client's own come after them. */
+  readonly startup?: Readonly<Record<string, string>> | undefined;
+  /** All that PgBouncer may have in track_extra_parameters. The last name stands for exactly this list. */
+  readonly tracked?: readonly string[] | undefined;
 }
 
 export interface RelaySessionSummary {

@@ -2,16 +2,13 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describeError } from './domain/errors.js';
-import { laneNames } from './domain/routing/relay.js';
+import { RELAY_SOCKETS } from './domain/routing/relay.js';
 import { RelayProcess, type LastingOrders } from './relay/relay-process.js';
 import { writeDurably } from './util/files/durable-write.js';
 import { buildId } from './util/version.js';
 
-/** The sockets of pgcm-relay.socket, in its order. systemd passes the first as the file descriptor 3. */
-const SOCKETS = ['control', ...laneNames];
-
 const { LISTEN_FDS, STATE_DIRECTORY } = process.env;
-if (Number(LISTEN_FDS) !== SOCKETS.length || STATE_DIRECTORY === undefined) {
+if (Number(LISTEN_FDS) !== RELAY_SOCKETS.length || STATE_DIRECTORY === undefined) {
   process.stderr.write('pgcm: only systemd can start the relay. Run: systemctl start pgcm-relay.socket\n');
   process.exit(2);
 }
@@ -38,4 +35,5 @@ const relay = await readFile(file, 'utf8')
     if ((error as NodeJS.ErrnoException).code !== 'ENOENT') complain('use', error);
     return new RelayProcess(options);
   });
-await relay.listen((name) => ({ fd: 3 + SOCKETS.indexOf(name) }));
+// systemd passes its sockets from the file descriptor 3 on.
+await relay.listen((name) => ({ fd: 3 + RELAY_SOCKETS.indexOf(name) }));

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Bouncer, PauseScope } from '../domain/routing/bouncer.js';
 import type { ShutOut } from '../domain/routing/client-names.js';
-import type { EndpointState, ProxyBackends } from '../domain/routing/endpoints.js';
+import type { EndpointState } from '../domain/routing/endpoints.js';
 import type { RelayState } from '../domain/routing/relay.js';
 import type { HoldState } from '../domain/routing/hold.js';
 import type { Registration } from '../domain/stores.js';
@@ -44,7 +44,9 @@ export interface RegistrarOptions {
   readonly bouncers: readonly Bouncer[];
   readonly follows: () => PauseScope;
   readonly endpoints?: readonly Latest<EndpointState>[];
-  readonly backends?: { readonly [Kind in keyof ProxyBackends]: Latest<readonly number[]> | undefined };
+  readonly backends?: Readonly<Record<'pooled' | 'sessions', Latest<readonly number[]> | undefined>>;
+  /** Together, these are `ProxyBackends.carried`. */
+  readonly carried?: readonly Latest<readonly number[]>[];
   readonly relay?: Latest<RelayState | undefined> | undefined;
   /** One for each pooled PgBouncer. */
   readonly mostPooled?: readonly Latest<number | undefined>[];
@@ -194,7 +196,8 @@ export class Registrar implements Service {
           this.#listen,
           this.#packetRuleError,
           ...endpoints,
-          ...[backends?.pooled, backends?.sessions, backends?.carried, pooledTools, rehearsal].filter(
+          ...(this.#options.carried ?? []),
+          ...[backends?.pooled, backends?.sessions, pooledTools, rehearsal].filter(
             (latest) => latest !== undefined,
           ),
         ],
@@ -215,7 +218,8 @@ export class Registrar implements Service {
         routes.states,
         routes.verified,
         hold,
-        ...[rehearsal, this.#options.backends?.carried].filter((one) => one !== undefined),
+        ...(rehearsal ? [rehearsal] : []),
+        ...(this.#options.carried ?? []),
       ],
       isUrgent: () => {
         mostWaiting = Math.max(mostWaiting, pauses.status.value.clientsWaiting);
@@ -276,7 +280,7 @@ export class Registrar implements Service {
     const waiting = inspections.reduce((sum, { clientsWaiting }) => sum + clientsWaiting, 0);
     const pooled = sorted(backends?.pooled);
     const sessions = sorted(backends?.sessions);
-    const carried = sorted(backends?.carried);
+    const carried = this.#options.carried?.flatMap(sorted) ?? [];
     const relay = this.#options.relay?.value;
     const pooledTools = this.#options.pooledTools?.value ?? [];
     const most = this.#options.mostPooled?.flatMap(({ value }) => value ?? []) ?? [];

@@ -4,7 +4,7 @@ import type { RelayOrders } from './orders.js';
 import { readLogin, type CarriedState } from './state/read-state.js';
 import { restoreState } from './state/restore-state.js';
 import { Backend } from './wire/backend.js';
-import { connectTo, isSameTarget, type RelayTarget } from './wire/connect.js';
+import { connectTo, isSameTarget, startupFor, type RelayTarget } from './wire/connect.js';
 import type { FirstLogin } from './wire/login.js';
 
 export const LOGIN_TIMEOUT: Milliseconds = 15_000;
@@ -87,7 +87,7 @@ export class Carrier {
     signal.addEventListener('abort', abort);
     try {
       backend.borrow();
-      await backend.ask([this.#login.startup], authenticate);
+      await backend.ask([startupFor(server, this.#login.startup)], authenticate);
       if ((await readLogin(backend)).defaults !== this.defaults) throw new CarryObstacle('login-defaults');
       return backend;
     } catch (error) {

@@ -1,5 +1,5 @@
 import { createSecureContext } from 'node:tls';
-import type { LaneOrders, RelayCalls } from '../domain/routing/relay-control.js';
+import type { LaneOrders, LaneState } from '../domain/routing/relay-control.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { RelayOrders } from './orders.js';
 import { SessionRelay } from './relay.js';
@@ -15,23 +15,23 @@ export class OrderedLane {
   /** All that new sessions need. It has no password. */
   lasting: LaneOrders = {};
 
-  obey({ secrets, isPaused, next, ...lasting }: LaneOrders): RelayCalls['order'][1] {
-    const { servers, isForReaders, tls, keepAlive } = lasting;
+  obey({ secrets, isPaused, next, ...lasting }: LaneOrders): LaneState {
+    const { isForReaders, tls, ...same } = lasting;
     const orders: RelayOrders = {
       ...this.relay.orders,
+      ...same,
       patience: PATIENCE,
-      ...(servers && { servers }),
       // A former primary takes no more commits. A standby that stops ends its sessions by itself.
       ...(isForReaders !== undefined && { needsPrimary: !isForReaders, drainFor: isForReaders ? NEVER : 0 }),
       ...(tls && { tls: { mode: tls.mode as RelayTls['mode'], context: createSecureContext(tls) } }),
-      ...(keepAlive && { keepAlive }),
       ...(secrets && { secrets: new Map(secrets) }),
       ...(isPaused !== undefined && { pauseFor: isPaused ? NEVER : undefined }),
       ...(next && { next: next[0] }),
     };
     this.lasting = { ...this.lasting, ...lasting };
     this.relay.obey(orders);
-    return { servers: orders.servers, isPaused: this.relay.isPaused };
+    const { servers, detours = [] } = orders;
+    return { servers, detours, isPaused: this.relay.isPaused, hasTls: this.lasting.tls !== undefined };
   }
 
   /** Ends what only a running proxy would end: a pause, and the logins for a move. */

@@ -1,4 +1,5 @@
 import type { SetKeepAliveOptions } from 'node:net';
+import type { LaneDetour } from '../domain/routing/relay.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { ObstacleReason } from './obstacle.js';
 import type { RelayTarget, RelayTls } from './wire/connect.js';
@@ -19,6 +20,10 @@ export interface RelayOrders {
   readonly patience: Milliseconds;
   readonly tls: RelayTls;
   readonly keepAlive?: SetKeepAliveOptions;
+  /** These replace `servers` for single databases. */
+  readonly detours?: readonly LaneDetour[];
+  /** What PgBouncer sends on a pooled connection after each transaction. */
+  readonly reset?: string;
   /** The entries of PgBouncer's list of users, as bytes. */
   readonly secrets: ReadonlyMap<string, string>;
   /** A new session beyond this number is refused. */

@@ -4,7 +4,14 @@ import { cpuUsage } from 'node:process';
 import { createInterface } from 'node:readline';
 import { describeError } from '../domain/errors.js';
 import type { LaneOrders, RelayCalls, RelayReply, RelayRequest } from '../domain/routing/relay-control.js';
-import { laneNames, type LaneName } from '../domain/routing/relay.js';
+import {
+  CONTROL_SOCKET,
+  LANE_PORTS,
+  laneNames,
+  laneSocket,
+  POOLED_OFFSET,
+  type LaneName,
+} from '../domain/routing/relay.js';
 import type { Milliseconds } from '../domain/time.js';
 import { OrderedLane } from './lane.js';
 
@@ -35,9 +42,13 @@ export class RelayProcess {
     for (const [name, lane] of this.#lanes) lane.obey(earlier[name] ?? {});
   }
 
-  async listen(socketOf: (name: LaneName | 'control') => RelaySocket): Promise<void> {
-    for (const [name, { relay }] of this.#lanes) await relay.listen(socketOf(name));
-    await once(this.#control.listen(socketOf('control')), 'listening');
+  /** @param socketOf gets each of `RELAY_SOCKETS` */
+  async listen(socketOf: (name: string) => RelaySocket): Promise<void> {
+    for (const [name, { relay }] of this.#lanes)
+      await relay.listen(
+        ...[0, POOLED_OFFSET].map((offset) => socketOf(laneSocket(LANE_PORTS[name] + offset))),
+      );
+    await once(this.#control.listen(socketOf(CONTROL_SOCKET)), 'listening');
     this.#control.on('error', () => undefined);
   }
 

@@ -2,17 +2,19 @@ import { once } from 'node:events';
 import { createServer, type ListenOptions, type Socket } from 'node:net';
 import { setImmediate, setTimeout as delay } from 'node:timers/promises';
 import { groupsOf } from '../domain/groups.js';
-import type { LaneQueue } from '../domain/routing/relay.js';
+import { asText, type LaneQueue } from '../domain/routing/relay.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/time/clock.js';
 import { LOGIN_TIMEOUT } from './carrier.js';
 import { LoginDesk, type RelayPool } from './login/desk.js';
 import type { CarryObstacle } from './obstacle.js';
 import type { RelaySessionSummary, RelayOrders } from './orders.js';
+import { PooledPipe } from './pooled-pipe.js';
 import { RelaySession, type SessionHome } from './session.js';
 import { StoredCodeCache } from './state/stored-code.js';
 import { isSameTarget } from './wire/connect.js';
 import { CANCEL_REQUEST, GSS_REQUEST, SSL_REQUEST } from './wire/frames.js';
+import { FirstLogin } from './wire/login.js';
 
 /** PostgreSQL's own limit, and as much for the placeholders that PgBouncer adds for a replication client. */
 const LONGEST_STARTUP = 20_000;
@@ -31,6 +33,8 @@ const NO_ORDERS: RelayOrders = {
 
 export interface RelayReport {
   readonly sessions: readonly RelaySessionSummary[];
+  readonly pooled: readonly RelaySessionSummary[];
+  readonly isFull: boolean;
   /** This and `closed` count from the start of the last pause. */
   readonly carried: number;
   readonly closed: readonly RelaySessionSummary[];
@@ -39,12 +43,15 @@ export interface RelayReport {
 }
 
 /** Stands between the PgBouncer of a session endpoint and PostgreSQL, and carries sessions to another server. */
-export class SessionRelay implements SessionHome {
+export class SessionRelay {
   orders = NO_ORDERS;
   isPaused = false;
   readonly codes = new StoredCodeCache();
   readonly logins = new LoginDesk();
-  readonly #server = createServer((client) => this.#greet(client, ++this.#lastId));
+  readonly #servers = [false, true].map((isPooled) =>
+    createServer((client) => this.#greet(client, ++this.#lastId, isPooled)),
+  );
+  readonly #pipes = new Set<PooledPipe>();
   readonly #sessions = new Set<RelaySession>();
   readonly #closed: RelaySessionSummary[] = [];
   readonly #jobs: (() => Promise<unknown>)[] = [];
@@ -61,18 +68,20 @@ export class SessionRelay implements SessionHome {
     return this.#connections === 0;
   }
 
-  async listen(socket: string | ListenOptions | { readonly fd: number }): Promise<void> {
-    await once(this.#server.listen(socket, 4_096), 'listening');
-    // For example, no file is left for a new connection. The others must go on.
-    this.#server.on('error', () => undefined);
+  /** @param sockets one for sessions, and perhaps one for transaction pools */
+  async listen(...sockets: readonly (string | ListenOptions | { readonly fd: number })[]): Promise<void> {
+    for (const [at, server] of this.#servers.slice(0, sockets.length).entries()) {
+      await once(server.listen(sockets[at], 4_096), 'listening');
+      // For example, no file is left for a new connection. The others must go on.
+      server.on('error', () => undefined);
+    }
   }
 
   /** Closes all sessions. */
   stop(): void {
     clearTimeout(this.#pauseTimer);
     clearTimeout(this.#drainTimer);
-    this.#server.close();
-    for (const session of this.#sessions) session.close();
+    for (const one of [...this.#servers, ...this.#sessions, ...this.#pipes]) one.close();
   }
 
   obey(orders: RelayOrders): void {
@@ -138,7 +147,14 @@ export class SessionRelay implements SessionHome {
     const sessions = [...this.#sessions]
       .map(({ summary }) => summary)
       .sort((one, other) => one.id - other.id);
-    return { sessions, carried: this.#carried, closed: [...this.#closed], stalePools: [...this.logins.stale.values()] };
+    return {
+      sessions,
+      pooled: [...this.#pipes].map(({ summary }) => summary),
+      isFull: this.logins.admitted.size >= (this.orders.mostSessions ?? Infinity),
+      carried: this.#carried,
+      closed: [...this.#closed],
+      stalePools: [...this.logins.stale.values()],
+    };
   }
 
   queues(): readonly LaneQueue[] {
@@ -151,10 +167,6 @@ export class SessionRelay implements SessionHome {
       clients: all.length,
       longestWait: monotonic() - Math.min(...all.map(({ since }) => since)),
     }));
-  }
-
-  carried(): void {
-    this.#carried += 1;
   }
 
   later(work: () => Promise<unknown>): void {
@@ -189,8 +201,36 @@ export class SessionRelay implements SessionHome {
     this.changed();
   }
 
+  #ordersFor(database: string): RelayOrders {
+    const servers = this.orders.detours?.find(({ name }) => name === asText(database))?.servers;
+    if (servers === undefined) return this.orders;
+    return { ...this.orders, servers, next: undefined, needsPrimary: false, drainFor: Infinity };
+  }
+
+  /** A session has the orders for its database. It looks at them in each step, so they are worked out once for each change. */
+  #homeFor(database: string): SessionHome {
+    let known: readonly [all: RelayOrders, own: RelayOrders] | undefined;
+    const orders = (): RelayOrders =>
+      (known = known?.[0] === this.orders ? known : [this.orders, this.#ordersFor(database)])[1];
+    const isPaused = (): boolean => this.isPaused;
+    return {
+      get orders() {
+        return orders();
+      },
+      get isPaused() {
+        return isPaused();
+      },
+      codes: this.codes,
+      logins: this.logins,
+      later: (work) => this.later(work),
+      changed: () => this.changed(),
+      carried: () => (this.#carried += 1),
+      closed: (session, obstacle) => this.closed(session, obstacle),
+    };
+  }
+
   /** Reads the first message, which has no type. */
-  #greet(client: Socket, id: number): void {
+  #greet(client: Socket, id: number, isPooled: boolean): void {
     this.#connections += 1;
     client.once('close', () => (this.#connections -= 1));
     let bytes = Buffer.alloc(0);
@@ -209,7 +249,13 @@ export class SessionRelay implements SessionHome {
       clearTimeout(timer);
       client.off('data', onData);
       if (code === CANCEL_REQUEST) return void this.#cancel(bytes.toString('latin1', 8), client);
-      const session = new RelaySession(id, client, bytes, this);
+      const { database } = new FirstLogin(bytes);
+      if (isPooled) {
+        const pipe = new PooledPipe(id, client, bytes, this.#ordersFor(database));
+        this.#pipes.add(pipe);
+        return void client.once('close', () => this.#pipes.delete(pipe));
+      }
+      const session = new RelaySession(id, client, bytes, this.#homeFor(database));
       this.#sessions.add(session);
       session.follow();
     };
@@ -217,10 +263,7 @@ export class SessionRelay implements SessionHome {
   }
 
   async #cancel(key: string, client: Socket): Promise<void> {
-    await this.#sessions
-      .values()
-      .find((session) => session.key === key)
-      ?.cancel();
+    await [...this.#sessions, ...this.#pipes].find((one) => one.key === key)?.cancel();
     client.destroy();
   }
 }

@@ -1,4 +1,3 @@
-import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { describeError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
@@ -13,7 +12,7 @@ import { StateEvidence, WINDOW } from './state/evidence.js';
 import { readLogin, readState, type CarriedState } from './state/read-state.js';
 import type { StoredCodeCache } from './state/stored-code.js';
 import type { Backend, BackendOwner } from './wire/backend.js';
-import { connectTo, isSameTarget, type RelayTarget } from './wire/connect.js';
+import { isSameTarget, sendCancel, type RelayTarget } from './wire/connect.js';
 import * as wire from './wire/frames.js';
 import { FirstLogin } from './wire/login.js';
 import { Pipeline } from './wire/pipeline.js';
@@ -179,7 +178,8 @@ export class RelaySession implements BackendOwner, OpeningOwner, wire.FrameReade
 
   /** Closes it if it still depends on a server that it should have left. */
   evict(): void {
-    if (this.#mustLeave && this.#reading === undefined) this.close(new CarryObstacle('busy'));
+    if (this.#home.orders.drainFor < Infinity && this.#mustLeave && this.#reading === undefined)
+      this.close(new CarryObstacle('busy'));
   }
 
   /** Returns when the server has taken the request, so that it cannot hit a later statement. */
@@ -188,11 +188,7 @@ export class RelaySession implements BackendOwner, OpeningOwner, wire.FrameReade
       await (this.#onRelease ??= Promise.withResolvers()).promise;
     const backend = this.#backend;
     if (backend === undefined || this.#told !== undefined || this.#isClosed) return;
-    const signal = AbortSignal.timeout(LOGIN_TIMEOUT);
-    const sent = connectTo(backend.server, this.#home.orders.tls, signal).then(async (socket) => {
-      socket.resume().write(wire.frame('', wire.int32(wire.CANCEL_REQUEST), backend.key));
-      await once(socket, 'close', { signal }).finally(() => socket.destroy());
-    });
+    const sent = sendCancel(backend, this.#home.orders.tls, AbortSignal.timeout(LOGIN_TIMEOUT));
     await (this.#cancels = Promise.allSettled([this.#cancels, sent]).then(() => undefined));
   }
 

@@ -1,10 +1,10 @@
 import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client, type ClientConfig } from 'pg';
+import { bouncersOf } from '../../src/daemons/bouncers.js';
 import { endpointsOf } from '../../src/daemons/proxy/endpoints.js';
 import { poolFeed } from '../../src/daemons/proxy/pools.js';
 import { relayOf, type WiredRelay } from '../../src/daemons/proxy/relay.js';
-import { LANE_PORTS } from '../../src/domain/routing/relay.js';
 import { RelayProcess, type LastingOrders } from '../../src/relay/relay-process.js';
 import type { Values } from '../../src/domain/operations/spec.js';
 import { Latest } from '../../src/util/tasks/latest.js';
@@ -50,6 +50,7 @@ export class EndpointHost {
   /** Undefined unless the host has a relay, and it runs. */
   relay: RelayProcess | undefined;
   #hasRelay = false;
+  #isInstalled = false;
   #relayOrders: LastingOrders = {};
   #link: WiredRelay | undefined;
   #fallback: ReplicaFallback = 'none';
@@ -67,7 +68,7 @@ export class EndpointHost {
     databases: string,
     primary: string,
     readers?: { readonly fallback: ReplicaFallback; readonly topology?: PublishedTopology },
-    more: { readonly hasRelay?: boolean; readonly pools?: Values } = {},
+    more: { readonly hasRelay?: boolean; readonly isInstalled?: boolean; readonly settings?: string } = {},
   ): Promise<EndpointHost> {
     const pooled = await startPgBouncer({ databases: '', version });
     // The files that the proxy creates must be readable by PgBouncer.
@@ -77,11 +78,14 @@ export class EndpointHost {
       { session: await freePort(), 'read-only': await freePort() },
       version,
     );
-    writeFileSync(host.file('template'), `[databases]\n${databases}\n${pooled.settings}`);
+    writeFileSync(
+      host.file('template'),
+      `[databases]\n${databases}\n${pooled.settings}\n${more.settings ?? ''}`,
+    );
     host.routes.put(primary);
     host.#fallback = readers?.fallback ?? 'none';
     host.topologies.put(readers?.topology);
-    host.pools.set(more.pools ?? {});
+    host.#isInstalled = more.isInstalled === true;
     if (more.hasRelay === true) await host.startRelay();
     await host.startProxy();
     await host.startEndpoint('session');
@@ -128,7 +132,7 @@ export class EndpointHost {
     this.relay = new RelayProcess({ build: '1', save, onRetired, aloneFor: 1_500 }, this.#relayOrders);
     mkdirSync(this.file('relay'), { recursive: true });
     await this.relay.listen((name) => ({
-      path: this.file(`relay/${name === 'control' ? name : `.s.PGSQL.${LANE_PORTS[name]}`}`),
+      path: this.file(`relay/${name}`),
       writableAll: true,
     }));
   }
@@ -141,26 +145,15 @@ export class EndpointHost {
   async startProxy(): Promise<void> {
     this.#stop = new AbortController();
     this.probes = 0;
-    const { bouncer, iniFile, folder } = this.pooled;
+    const { iniFile, folder } = this.pooled;
     const timeout = 10_000;
-    const abilities = new BouncerAbilities([bouncer]);
+    const abilities = new BouncerAbilities([this.pooled.bouncer]);
     await abilities.look(this.#stop.signal);
-    const files = { abilities, configFile: iniFile, templateFile: this.file('template'), timeout };
-    const waitingClients = new WaitingClients();
-    const staged = stagedFiles({ timeout, waitingClients, log: this.log }, folder);
-    const siteCopy = new SiteCopy(
-      { siteCert: this.file('site-copy.crt'), sitePair: this.file('site-copy.pem') },
-      1_000,
-    );
-    await siteCopy.look(this.#stop.signal);
-    const config = await PgBouncerIni.open(
-      { ...files, siteCopy, refusesStandbys: true, writer: staged.add(iniFile, [bouncer]) },
-      this.#stop.signal,
-    );
     const options = {
       ...{
         'pgbouncer-socket-dir': [folder],
         'pgbouncer-timeout': timeout,
+        'pgbouncer-port': [this.pooled.port],
         'pgbouncer-database': 'pgbouncer',
       },
       ...{ 'pgbouncer-user': 'pgbouncer', 'pgbouncer-password': '' },
@@ -170,14 +163,28 @@ export class EndpointHost {
         'pgbouncer-read-only-port': this.ports['read-only'],
       },
     } as unknown as ConfigOf<'proxy'>;
+    const link = { folder: this.file('relay'), build: this.build, patience: 2_000 };
+    const relay = (this.#link = relayOf(options, link, this.#isInstalled, abilities));
+    relay?.open();
+    const laneFile = relay?.files.pooled;
+    const [bouncer = this.pooled.bouncer] = laneFile
+      ? bouncersOf(options, { delaysPackets: false }, laneFile)
+      : [];
+    const files = { abilities, configFile: iniFile, templateFile: this.file('template'), timeout };
+    const waitingClients = new WaitingClients();
+    const staged = stagedFiles({ timeout, waitingClients, log: this.log }, folder);
+    const siteCopy = new SiteCopy(
+      { siteCert: this.file('site-copy.crt'), sitePair: this.file('site-copy.pem') },
+      1_000,
+    );
+    await siteCopy.look(this.#stop.signal);
+    const config = await PgBouncerIni.open(
+      { ...files, laneFile, siteCopy, refusesStandbys: true, writer: staged.add(iniFile, [bouncer]) },
+      this.#stop.signal,
+    );
     const registration = new FakeProxyRegistry().registration('app01');
     const { routes, topologies, requests, log } = this;
-    const relay = (this.#link = relayOf(options, {
-      folder: this.file('relay'),
-      build: this.build,
-      patience: 2_000,
-    }));
-    const endpoints = endpointsOf(options, config, abilities, this.log, staged, relay?.lanes);
+    const endpoints = endpointsOf(options, config, abilities, this.log, staged, relay?.files);
     const spec = {
       read: () => Promise.resolve(this.pools.value),
       follow: async (onValues: (values: Values | undefined) => void, signal: AbortSignal) => {
@@ -195,7 +202,14 @@ export class EndpointHost {
       connections: [bouncer.connections],
       endpoints,
       relay,
-      pools: poolFeed({ spec, ini: config, bouncers: [bouncer], endpoints, abilities }),
+      pools: poolFeed({
+        spec,
+        ini: config,
+        bouncers: [bouncer],
+        endpoints,
+        abilities,
+        hasModes: this.#isInstalled,
+      }),
       replicas: { maxLag: 16_777_216, fallback: this.#fallback },
       hold: {
         probe: {

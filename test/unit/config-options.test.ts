@@ -74,6 +74,7 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   pending: 'true',
   ...{
     network: '10.0.0.0/24',
+    'pool-mode': 'transaction',
     'pool-size': '40',
     'passwords-file': '/root/passwords',
     'one-way': 'true',

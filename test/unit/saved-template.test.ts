@@ -149,13 +149,12 @@ describe('a template whose result PgBouncer could not load', () => {
 
   it('the local settings of an endpoint are checked, too', async () => {
     const pooled = await open(temporaryFile(VALID));
-    const abilities = { preparedStatements: undefined };
     const ini = new EndpointIni({
       endpoint: 'session',
       port: 1,
       derive: sessionIni,
       pooled,
-      abilities,
+      abilities: { isRecent: false },
       timeout: 10_000,
     });
     writeFileSync(`${dirname(pooled.name)}/session.local.ini`, 'max_client_conn = 5 ; ours\n');

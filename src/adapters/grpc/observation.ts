@@ -76,7 +76,14 @@ const MOST_UNPACKED = 32 * 1_024 ** 2;
 const endpoints = z.array(
   z.object({
     endpoint: text,
-    clients: z.array(z.object({ ...connection, waited: z.number().optional(), server: text.optional() })),
+    clients: z.array(
+      z.object({
+        ...connection,
+        waited: z.number().optional(),
+        server: text.optional(),
+        hasSession: z.boolean().optional(),
+      }),
+    ),
     servers: z.array(text),
     survey: z
       .object({

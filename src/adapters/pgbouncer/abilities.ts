@@ -22,10 +22,24 @@ export class BouncerAbilities implements Service {
   /** Whether a role can have a pool_size. Undefined until PgBouncer has answered. */
   sizesRoles: boolean | undefined;
   readonly #bouncers: readonly Asked[];
+  /** The minor version of the installed program. It stands in until PgBouncer has answered. */
+  readonly #installed: number | undefined;
 
   /** @param bouncers the pooled PgBouncers. The first one that answers counts. */
-  constructor(bouncers: readonly Asked[]) {
+  constructor(bouncers: readonly Asked[], installed?: number) {
     this.#bouncers = bouncers;
+    this.#installed = installed;
+  }
+
+  /** Whether PgBouncer is 1.21 or later. An older one does not start with a setting that it does not know. */
+  get isRecent(): boolean {
+    if (this.preparedStatements === undefined) return (this.#installed ?? 0) >= 21;
+    return this.preparedStatements !== 'unsupported';
+  }
+
+  /** `sizesRoles`, also before PgBouncer has answered. */
+  get isSince124(): boolean {
+    return this.sizesRoles ?? (this.#installed ?? 0) >= 24;
   }
 
   /** Never throws. */

@@ -3,7 +3,7 @@ import { sampleView } from '../templates/template-names.js';
 import { NO_STANDBY } from './endpoints/read-only-ini.js';
 import { connectionValue, databaseEntries, leadsTo } from './ini.js';
 import type { PgBouncerIni } from './pgbouncer-ini.js';
-import { pastRelay } from './relayed/relayed-lines.js';
+import { pastRelay } from './relayed/lane-text.js';
 
 /**
  * Where the file of an endpoint sends the clients of this cluster. SHOW DATABASES cannot tell, because it lacks the

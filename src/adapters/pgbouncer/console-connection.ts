@@ -34,6 +34,8 @@ export interface ConsoleOptions {
   readonly staysOpen?: boolean;
   /** With false, `resume` does without `LoginGate`. The proxy passes its option delay-packets. */
   readonly delaysPackets?: boolean;
+  /** Changes each row of SHOW DATABASES. */
+  readonly mapDatabase?: (row: ConsoleRow) => ConsoleRow;
   readonly log?: Log;
 }
 
@@ -276,7 +278,8 @@ export class ConsoleClient {
     omitted: Omitted | undefined,
   ): Promise<readonly ConsoleRow[]> {
     try {
-      return await connection.ask(command, signal, omitted);
+      const [rows, { mapDatabase }] = [await connection.ask(command, signal, omitted), this.#options];
+      return mapDatabase !== undefined && command === 'SHOW DATABASES' ? rows.map(mapDatabase) : rows;
     } finally {
       if (connection.isOpen) this.#keep(connection);
     }

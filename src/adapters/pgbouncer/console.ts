@@ -187,6 +187,7 @@ export class PgBouncer implements Bouncer {
       port: this.#number(row, 'port'),
       paused: this.#number(row, 'paused') !== 0,
       poolMode: this.#poolMode(row),
+      ...(row['is_relayed'] === true && { isRelayed: true }),
     };
   }
 

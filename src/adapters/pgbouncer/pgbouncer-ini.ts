@@ -17,7 +17,8 @@ import { dialectOf, type Speaker } from './ini-check.js';
 import { LoadCheck } from './load-check.js';
 import { directWriter, type IniWriter } from './loading/ini-writer.js';
 import { withSiteCopy, type SiteCopy, type SiteCopyVersion } from './loading/site-copy.js';
-import { NO_POOLS, poolsIn, withPools, withValues, type KnownPools } from './pools/pool-lines.js';
+import { NO_POOLS, poolsIn, withMode, withPools, withValues, type KnownPools } from './pools/pool-lines.js';
+import type { LaneFile } from './relayed/lane-file.js';
 import type { Values } from '../../domain/operations/spec.js';
 import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 import { untilChanged } from '../../util/tasks/remembered.js';
@@ -30,7 +31,9 @@ export interface PgBouncerIniOptions {
   /** The time limit for reading the template, and for writing pgbouncer.ini. */
   readonly timeout: Limit;
   readonly abilities?: Pick<BouncerAbilities, 'preparedStatements'> &
-    Partial<Pick<BouncerAbilities, 'sizesRoles'>>;
+    Partial<Pick<BouncerAbilities, 'sizesRoles' | 'isSince124'>>;
+  /** With it, `pool-mode` applies, and sessions go through the relay. */
+  readonly laneFile?: LaneFile | undefined;
   /** The PgBouncers that read the file. If this is set, a template is invalid unless they can load its result. */
   readonly readers?: readonly Speaker[];
   /** See `withPrimaryOnly`. */
@@ -55,9 +58,17 @@ export class PgBouncerIni implements BouncerConfig {
     withPools(template.render(sampleView()), withValues(NO_POOLS, values)),
   );
   readonly #render = untilChanged(
-    (template: Template, view: RouteView, site: SiteCopyVersion | undefined, pools: KnownPools): string => {
+    (
+      template: Template,
+      view: RouteView,
+      site: SiteCopyVersion | undefined,
+      pools: KnownPools,
+      isSince124: boolean,
+    ): string => {
       const own = withDetour(withVerifiableHosts(withSiteCopy(template.render(view), site)), view, this.name);
-      const ini = withPools(own, pools);
+      const ini = this.#options.laneFile
+        ? withMode(withPools(own, pools), isSince124)
+        : withPools(own, pools);
       const guarded = this.#options.refusesStandbys === true ? withPrimaryOnly(ini, view.host) : ini;
       return outlastingSilence(guarded, view.silenceTimeout);
     },
@@ -108,6 +119,7 @@ export class PgBouncerIni implements BouncerConfig {
     return this.#leads === undefined ? guessScope(this.#file.template) : scopeOf([this.#leads]);
   }
 
+  /** The text without the relay. */
   render(view: RouteView): string {
     const preparedStatements = this.#options.abilities?.preparedStatements === 'on';
     return this.#render(
@@ -115,12 +127,16 @@ export class PgBouncerIni implements BouncerConfig {
       { ...view, preparedStatements },
       this.#options.siteCopy?.version,
       { ...this.#pools, sizesRoles: this.#options.abilities?.sizesRoles ?? false },
+      this.#options.abilities?.isSince124 ?? false,
     );
   }
 
   isCurrent(view: RouteView): boolean {
     if (this.#check?.isComplete(this.#file.template) === false) return false;
-    return this.#text !== undefined && this.#text === this.render(view);
+    const direct = this.render(view);
+    return (
+      this.#text === (this.#options.laneFile?.render(direct, view, { hosts: [view.host] }).text ?? direct)
+    );
   }
 
   /** What the running PgBouncer understands. Undefined if it does not answer. */
@@ -139,11 +155,12 @@ export class PgBouncerIni implements BouncerConfig {
     const staleTemplate = await writer.refresh(() => this.#file.refresh(signal));
     const { template, text: source } = this.#file;
     if (this.#check?.isComplete(template) === false) await this.#check.vet(template, source, signal);
-    const text = this.render(view);
-    checkHosts(text, this.#options.templateFile);
+    const direct = this.render(view);
+    checkHosts(direct, this.#options.templateFile);
+    const text = (await this.#options.laneFile?.plan(direct, view, { hosts: [view.host] }, signal)) ?? direct;
     this.#text = undefined;
     const outcome = await writer.write(text, signal);
-    const leads = leadsTo(text, view.host, view.detour?.to?.host);
+    const leads = leadsTo(direct, view.host, view.detour?.to?.host);
     this.#text = text;
     this.#leads = leads;
     return { outcome, leads, staleTemplate };

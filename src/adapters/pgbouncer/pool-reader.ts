@@ -43,8 +43,10 @@ export class PgBouncerPools implements PoolReader {
     };
     const databases = await this.#console.ask('SHOW DATABASES', signal);
     const sizes = new Map(databases.map(({ name, pool_size }) => [name, Number(pool_size)]));
+    const relayed = new Set(databases.flatMap((row) => (row['is_relayed'] === true ? [row['name']] : [])));
     const pools = (await this.#pools.read(signal))
       .filter(({ database }) => database !== this.#adminDatabase)
+      .filter(({ database }) => !relayed.has(database))
       .map((row): PoolUse => {
         const size = sizes.get(row['database']);
         return {

@@ -1,7 +1,9 @@
 import { describeError } from '../../domain/errors.js';
-import type { LaneOrders, RelayCalls } from '../../domain/routing/relay-control.js';
+import type { LaneOrders, LaneState } from '../../domain/routing/relay-control.js';
 import {
   LANE_PORTS,
+  POOLED_OFFSET,
+  type LaneDetour,
   type LaneName,
   type LaneQueue,
   type LaneReport,
@@ -17,19 +19,20 @@ import type { RelayLink } from './relay-link.js';
 /** For a survey, which can do without the sessions that stay in a transaction. */
 const TRANSACTIONS: Milliseconds = 200;
 
-const NOTHING: LaneReport = { sessions: [], carried: 0, closed: [] };
+const NOTHING: LaneReport = { sessions: [], pooled: [], isFull: false, carried: 0, closed: [] };
 
 /** See `RelayLane`. */
 export class LinkedLane implements RelayLane {
   readonly name: LaneName;
   readonly socket: LaneServer;
+  readonly pooledPort: number;
   /** Why the relay cannot take this PgBouncer's way to PostgreSQL, or ''. */
   error = '';
   readonly #link: RelayLink;
   readonly #admin: string;
   /** What a new relay must be told. What an earlier proxy has ordered stays until this one knows better. */
   #wanted: LaneOrders = {};
-  readonly #confirmed = new Latest<RelayCalls['order'][1]>({ servers: [], isPaused: false });
+  readonly #confirmed = new Latest<LaneState>({ servers: [], detours: [], isPaused: false, hasTls: false });
   #route: LaneRoute | undefined;
   #filesVersion = '';
   #reading: Promise<unknown> = Promise.resolve();
@@ -38,6 +41,7 @@ export class LinkedLane implements RelayLane {
   constructor(name: LaneName, link: RelayLink, admin: string) {
     this.name = name;
     this.socket = { host: link.folder, port: LANE_PORTS[name] };
+    this.pooledPort = LANE_PORTS[name] + POOLED_OFFSET;
     this.#link = link;
     this.#admin = admin;
     link.onConnect(async (call) => {
@@ -47,12 +51,21 @@ export class LinkedLane implements RelayLane {
     });
   }
 
+  /** After an error of the files, the relay goes on with the earlier ones. */
   get isUsable(): boolean {
-    return this.#link.state.value.kind !== 'down' && this.error === '' && this.#wanted.tls !== undefined;
+    return this.#link.state.value.kind !== 'down' && this.#confirmed.value.hasTls;
   }
 
   get servers(): readonly LaneServer[] {
     return this.#confirmed.value.servers;
+  }
+
+  get detours(): readonly LaneDetour[] {
+    return this.#confirmed.value.detours;
+  }
+
+  get mostSessions(): number {
+    return this.#route?.mostSessions ?? 0;
   }
 
   get isPaused(): boolean {
@@ -62,6 +75,8 @@ export class LinkedLane implements RelayLane {
   async plan(route: LaneRoute, signal: AbortSignal): Promise<void> {
     const before = this.#route;
     this.#route = route;
+    // Until the relay has answered, nobody knows whether it can be used.
+    if (before === undefined) await this.#order({}, signal);
     if (before === undefined || namesOfFiles(before.settings) !== namesOfFiles(route.settings))
       await this.refresh(signal);
   }
@@ -91,9 +106,9 @@ export class LinkedLane implements RelayLane {
 
   async apply(signal: AbortSignal): Promise<void> {
     if (this.#route === undefined) return;
-    const { servers, settings } = this.#route;
+    const { settings, ...route } = this.#route;
     const isForReaders = this.name === 'read-only';
-    await this.#order({ servers, isForReaders, keepAlive: keepAliveOf(settings) }, signal);
+    await this.#order({ ...route, isForReaders, keepAlive: keepAliveOf(settings) }, signal);
   }
 
   async pause(signal: AbortSignal): Promise<void> {
@@ -136,6 +151,6 @@ export class LinkedLane implements RelayLane {
   async #order(orders: LaneOrders, signal: AbortSignal): Promise<void> {
     this.#wanted = { ...this.#wanted, ...orders };
     const state = await this.#link.ask(this.name, 'order', orders, signal);
-    this.#confirmed.set(state ?? { servers: this.servers, isPaused: false });
+    this.#confirmed.set(state ?? { ...this.#confirmed.value, isPaused: false });
   }
 }

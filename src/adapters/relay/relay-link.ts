@@ -3,8 +3,8 @@ import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
-import { CONTROL_SOCKET, type RelayCalls, type RelayReply } from '../../domain/routing/relay-control.js';
-import type { LaneName } from '../../domain/routing/relay.js';
+import type { RelayCalls, RelayReply } from '../../domain/routing/relay-control.js';
+import { CONTROL_SOCKET, type LaneName } from '../../domain/routing/relay.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { unlessThrown } from '../../util/outcomes.js';
 import { Latest } from '../../util/tasks/latest.js';
@@ -17,7 +17,7 @@ export interface RelayLinkOptions {
   readonly folder: string;
   /** The id of this build. */
   readonly build: string;
-  /** A relay counts as down once it has not answered for this long. A restart takes less. */
+  /** A relay counts as down once it has been gone for this long. A restart takes less. */
   readonly patience?: Milliseconds;
 }
 
@@ -32,6 +32,12 @@ type LinkState = { readonly kind: 'connecting' } | { readonly kind: 'up'; readon
 type LinkDown = { readonly kind: 'down'; readonly error: string; readonly isAbsent: boolean };
 
 const RETRY = { min: 50, max: 3_000 };
+
+/** A silent relay may only be starved, and still have its sessions. So it gets six times as long, even if the host was frozen. */
+function slowly(): () => boolean {
+  let left = 5;
+  return () => left-- > 0;
+}
 
 /** The proxy's connection to the relay. It is no service, because the services still resume the lanes when they stop. */
 export class RelayLink {
@@ -100,7 +106,13 @@ export class RelayLink {
         // The relay's own work has no limit, so only the other requests show that it hangs.
         const limit = call === 'settle' ? Infinity : this.#patience;
         if (state.kind === 'up')
-          return await runWithDeadline('the relay', limit, signal, () => state.call(lane, call, given));
+          return await runWithDeadline(
+            'the relay',
+            limit,
+            signal,
+            () => state.call(lane, call, given),
+            slowly(),
+          );
       } catch (error) {
         if (signal.aborted || !hasCode(error, 'unavailable', 'timed-out')) throw error;
         if (hasCode(error, 'timed-out')) this.#giveUp(describeError(error));
@@ -129,7 +141,7 @@ export class RelayLink {
       await once(socket, 'connect', { signal });
       const call = callsOn(socket);
       const greet = (): Promise<unknown> => Promise.all(this.#greetings.map((one) => one(call)));
-      await runWithDeadline('the relay', this.#patience, signal, greet);
+      await runWithDeadline('the relay', this.#patience, signal, greet, slowly());
       this.hasAnswered = true;
       this.state.set({ kind: 'up', call });
       signal.addEventListener('abort', stop);

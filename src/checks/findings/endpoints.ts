@@ -55,8 +55,11 @@ export function brokenEndpointFindings(facts: Facts): readonly Finding[] {
 }
 
 export function fullEndpointFindings(facts: Facts): readonly Finding[] {
-  return proxiesOf(facts).flatMap(({ id, host, endpoints = [] }) =>
-    endpoints.flatMap(({ name: endpoint, fullAt: limit }) => {
+  return proxiesOf(facts).flatMap(({ id, host, endpoints = [], relay }) =>
+    [
+      ...endpoints.map(({ name, fullAt }) => ({ endpoint: name, limit: fullAt })),
+      ...(relay?.full ?? []),
+    ].flatMap(({ endpoint, limit }) => {
       if (limit === undefined) return [];
       const command = commandFor(facts, (room) => moreSessions(limit, room));
       return ofProxy(

@@ -68,7 +68,9 @@ function outgrownSlots(facts: Facts, proxies: readonly ProxyState[]): readonly F
   const sum = (of: (proxy: ProxyState) => number | undefined): number =>
     proxies.reduce((all, proxy) => all + (of(proxy) ?? 0), 0);
   const pools = sum(({ mostPooled, backends }) => mostPooled ?? backends?.pooled.length);
-  const sessions = sum(({ backends }) => backends?.sessions.length);
+  const sessions = sum(
+    ({ backends }) => new Set([...(backends?.sessions ?? []), ...(backends?.carried ?? [])]).size,
+  );
   const own = ownConnections(proxies.length);
   const needed = pools + sessions + own;
   if (needed <= forClients(slots)) return [];

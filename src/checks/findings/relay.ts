@@ -3,7 +3,8 @@ import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { ofProxy, unprefixed } from '../../domain/problems/findings/phrases.js';
 import { ofRelay } from '../../domain/problems/findings/relay.js';
 import { foreign } from '../../domain/problems/problem.js';
-import type { SessionTally } from '../../domain/routing/relay.js';
+import { groupsOf } from '../../domain/groups.js';
+import { laneNames, type SessionTally } from '../../domain/routing/relay.js';
 import { proxiesOf, type Facts } from '../observe.js';
 import { carriedPids, sessionPids } from './endpoints.js';
 
@@ -23,6 +24,15 @@ export function relayFindings(facts: Facts): readonly Finding[] {
       ...(relay?.error ? [ofProxy(ofRelay('relay-fails', id, { host, error: foreign(relay.error) }))] : []),
       ...(relay?.isSaturated === true ? [ofProxy(ofRelay('relay-uses-processor', id))] : []),
     ]),
+    ...groupsOf(all, ({ relay }) => relay?.awaitRestart).flatMap((group) => {
+      const [proxies, endpoints = []] = [group.map(({ id }) => id), group[0].relay?.awaitRestart];
+      const units = laneNames
+        .filter((name) => endpoints.includes(name))
+        .map((name) => (name === 'pooled' ? 'pgbouncer' : `pgcm-pgbouncer@${name}`));
+      return units.length === 0
+        ? []
+        : unprefixed(ofRelay('bouncer-awaits-restart', proxies, { proxies, units }));
+    }),
     ...where('relay-not-set-up', lacksRelay),
     ...where('relay-runs-old-code', ({ relay }) => relay?.isOld === true),
   ];

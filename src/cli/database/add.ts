@@ -15,12 +15,14 @@ import {
 import type { DatabaseSurvey } from '../../adapters/postgres/databases/survey.js';
 import { rolesOfService, SERVICE_ROLES } from '../../domain/cluster/services.js';
 import { PgcmError } from '../../domain/errors.js';
-import { withPoolSize } from '../../domain/operations/spec-pools.js';
+import { withPoolSetting, withPoolSize } from '../../domain/operations/spec-pools.js';
 import type { Spec } from '../../domain/operations/spec.js';
 import { newPassword } from '../../setup/certificates/cluster-secrets.js';
 import { matches } from '../../util/access-rules.js';
 import { scramHash } from '../../util/crypto/scram.js';
 import { requester } from '../../util/requester.js';
+import { proxyRegistry } from '../../daemons/parts.js';
+import { modeNotes } from '../operations/pool-modes.js';
 import { askPrimary, changeSpec, specOf, surveyPrimary, type DatabaseRun } from './cluster.js';
 import {
   bouncerHosts,
@@ -47,7 +49,15 @@ export async function add(run: DatabaseRun, names: readonly string[]): Promise<n
   const report = {
     changes: [...specChanges, ...plans.flatMap(describe)],
     connections: names.flatMap((name) => connectionsOf(name, survey)),
-    notes: [...closedNotes, ...unservedNotes(hosts, names.flatMap(rolesOfService)), ...hostNotes(hosts)],
+    notes: [
+      ...modeNotes(
+        { before, after: spec },
+        (await proxyRegistry(run.etcd, config, context.log).list(context.signal)).proxies,
+      ),
+      ...closedNotes,
+      ...unservedNotes(hosts, names.flatMap(rolesOfService)),
+      ...hostNotes(hosts),
+    ],
   };
   if (config['dry-run']) return announce(context, report).then(() => 0);
 
@@ -90,7 +100,9 @@ export function requireOffered({ roles }: DatabaseSurvey, names: readonly string
 function withService({ context }: DatabaseRun, spec: Spec, plan: ServicePlan, survey: DatabaseSurvey): Spec {
   const { config, flags } = context;
   const size = flags?.has('pool-size') === true ? config['pool-size'] : 0;
-  const sized = size === 0 ? spec : withPoolSize(spec, plan.name, size);
+  const mode = `database.${plan.name}.pool-mode`;
+  const pooled = flags?.has('pool-mode') === true ? withPoolSetting(spec, mode, config['pool-mode']) : spec;
+  const sized = size === 0 ? pooled : withPoolSize(pooled, plan.name, size);
   const networks = (flags?.has('network') === true ? config.network : []).map((one) =>
     one.includes('/') ? one : `${one}/${isIP(one) === 4 ? 32 : 128}`,
   );

@@ -20,7 +20,7 @@ export const databaseTexts: Readonly<Record<'database', CommandText>> = {
 export const databaseUsages = {
   database: {
     examples: [
-      'pgcm database add shop --pool-size 40 --network 10.0.0.0/24',
+      'pgcm database add shop --network 10.0.0.0/24',
       'pgcm database list',
       'pgcm database rotate shop_app',
     ],
@@ -36,9 +36,9 @@ export const databaseActions = {
     summary: 'create a database with roles for migrations, application and reports',
     about:
       'The roles are NAME_owner, NAME_app and NAME_reader. Their passwords are shown once, or appended to a file. ' +
-      'No other ordinary role can connect. A second run changes only the network and the size of the pools.',
-    example: 'shop --pool-size 40 --network 10.0.0.0/24',
-    options: ['network', 'pool-size', 'passwords-file', ...CHANGE],
+      'No other ordinary role can connect. A second run changes only the network and the pools.',
+    example: 'shop --network 10.0.0.0/24',
+    options: ['network', 'pool-mode', 'pool-size', 'passwords-file', ...CHANGE],
   },
   list: { summary: 'show the size, roles, pools and networks of each database', options: ['json'] },
   rotate: {

@@ -1,9 +1,11 @@
 import { isSecondLogin, liveLogins } from '../../adapters/postgres/databases/plans.js';
 import { networksOfService } from '../../adapters/postgres/databases/rules.js';
 import { secondLoginOf } from '../../domain/cluster/services.js';
-import { poolSizeOf } from '../../domain/operations/spec-pools.js';
+import { proxyRegistry } from '../../daemons/parts.js';
+import { poolRulesOf, poolSizeOf } from '../../domain/operations/spec-pools.js';
 import { roundedSize } from '../../domain/sizes.js';
 import { shellWord } from '../../util/text/shell-word.js';
+import { modeOf } from '../operations/pool-modes.js';
 import { columns, plain } from '../text/format.js';
 import { specOf, surveyPrimary, type DatabaseRun } from './cluster.js';
 import { databaseList } from './results.js';
@@ -11,6 +13,8 @@ import { databaseList } from './results.js';
 export async function list(run: DatabaseRun): Promise<number> {
   const { config, stdout } = run.context;
   const [survey, spec] = await Promise.all([surveyPrimary(run, true), specOf(run)]);
+  const { proxies } = await proxyRegistry(run.etcd, config, run.context.log).list(run.context.signal);
+  const rules = poolRulesOf(spec.pools);
   const roles = new Map(survey.roles.map((role) => [role.name, role]));
   const secondOf = (name: string) =>
     [roles.get(secondLoginOf(name))].find((one) => one && isSecondLogin(one));
@@ -28,6 +32,7 @@ export async function list(run: DatabaseRun): Promise<number> {
       logins: granted
         .filter((role) => !role.startsWith('pgcm') && roles.get(role)?.isSystem === false)
         .flatMap(loginsOf),
+      poolMode: modeOf(rules, proxies, name),
       poolSize: poolSizeOf(spec, name),
       networks: networksOfService(spec.hba, name),
     }));
@@ -42,11 +47,11 @@ export async function list(run: DatabaseRun): Promise<number> {
     const size = spec.pools?.[`role.${role}.pool-size`];
     return size === undefined ? role : `${role} (pool ${size})`;
   };
-  const rows = databases.map(({ name, size, poolSize, networks, logins, isOpen }) =>
+  const rows = databases.map(({ name, size, poolMode, poolSize, networks, logins, isOpen }) =>
     [
       name,
       roundedSize(size),
-      String(poolSize),
+      poolMode === 'session' ? 'sessions' : String(poolSize),
       networks.join(', ') || '-',
       [...logins.map(withPool), ...(isOpen ? ['PUBLIC'] : [])].join(', ') || '-',
     ].map(plain),

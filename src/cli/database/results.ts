@@ -54,6 +54,7 @@ export const databaseList = new JsonRecord(
         owner: name('Its owner.'),
         is_open: flag('Whether every role has the privilege to connect.'),
         logins: list(name(''), MANY, 'The roles with a password that own it, or were granted `CONNECT`.'),
+        pool_mode: name('`session`, `transaction` or `statement`.'),
         pool_size: count('The size of each pool, unless a role has its own.'),
         networks: list(name(''), MANY, 'From `--network`. Empty without it.'),
       }),

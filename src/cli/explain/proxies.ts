@@ -34,9 +34,9 @@ export const proxiesGroup = {
       see: ['connect.md#the-relay'],
     },
     'old-relay': {
-      means: 'An update has left the relay running, because a restart closes its sessions.',
+      means: 'An update has left the relay or a PgBouncer running, because a restart closes its sessions.',
       risk: 'It lacks the fixes of that update.',
-      cure: 'It restarts by itself once it has no session. Or run `systemctl restart pgcm-relay` there.',
+      cure: 'Restart the unit that the finding names. The relay does so by itself once it has no session.',
       see: ['connect.md#the-relay'],
     },
     'absent-address': {
@@ -62,9 +62,9 @@ export const proxiesGroup = {
       see: ['containers.md#an-application-host-that-is-off'],
     },
     'endpoint-full': {
-      means: 'The session endpoint has reached its limit.',
+      means: 'An endpoint has all the sessions that it may have.',
       risk: 'It refuses further clients, such as migrations and job queues.',
-      cure: 'Close sessions that nobody needs, or raise `host-sessions`.',
+      cure: 'Close sessions that nobody needs, raise `host-sessions`, or pool a database.',
       see: ['troubleshooting.md#the-session-endpoint-is-full'],
     },
     'pool-full': {

@@ -17,12 +17,12 @@ export const operationTexts = {
     about: [
       "NAME is a setting of PostgreSQL, sync-mode, sync-standbys or silence-timeout. `set hba='RULE'` adds a rule to pg_hba.conf, and " +
         "`unset hba='RULE'` removes it. `pgcm config show` is another name for `pgcm show-config`.",
-      'For PgBouncer, NAME is pool-size, host-connections, host-clients, host-sessions or client-tls. One database has ' +
+      'For PgBouncer, NAME is pool-mode, pool-size, host-connections, host-clients, host-sessions or client-tls. One database has ' +
         'database.NAME.pool-size and database.NAME.pool-mode, and so has role.NAME.',
       '`edit FILE` replaces all settings and rules. Unless the file was made from the current output of `list`, it asks before it ' +
         'removes any, or undoes later changes. `rollback` asks before it removes more than the last change has added.',
       '`tune` proposes settings that suit the memory, processors and disks of the members, and asks before it applies them.',
-      'PostgreSQL validates a change on every member, and the standbys try it before the primary. No connection is closed.',
+      'PostgreSQL validates a change on every member, and the standbys try it before the primary. Only a new pool-mode closes connections.',
       NATIVE,
     ],
     statuses: operationStatuses,

@@ -3,12 +3,17 @@ import type { ConnectionSlots } from '../../domain/checks/checkup.js';
 import type { ProxyState, SeenProxy } from '../../domain/cluster/switchover.js';
 import { describeError, hasCode } from '../../domain/errors.js';
 import { oneLine } from '../../domain/one-line.js';
-import { hostConnections, poolRulesOf, poolsMark, USUAL_POOLS } from '../../domain/operations/spec-pools.js';
+import { poolRulesOf, poolsMark } from '../../domain/operations/spec-pools.js';
 import type { Spec } from '../../domain/operations/spec.js';
 import { some } from '../../domain/problems/findings/phrases.js';
 import { describeObstacle, poolRefusal } from '../../domain/problems/findings/pool-settings.js';
 import { foreign, type Problem } from '../../domain/problems/problem.js';
-import { connectionsNeeded, countHosts, roundedUp } from '../../domain/routing/pool-room.js';
+import {
+  clientConnections,
+  connectionsNeeded,
+  countHosts,
+  roundedUp,
+} from '../../domain/routing/pool-room.js';
 import { obstacleTo } from '../../domain/routing/pool-state.js';
 import type { ProxyRegistry } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -95,7 +100,9 @@ async function unknownName(
 function hindrance(change: PoolChange, proxies: readonly ProxyState[]): Problem | undefined {
   const added = addedBy(change);
   if (added.length === 0) return undefined;
-  const rules = poolRulesOf(Object.fromEntries(added));
+  // Each setting of a role or a database depends on the general mode.
+  const [after, only] = [poolRulesOf(change.after.pools), poolRulesOf(Object.fromEntries(added))];
+  const rules = only.mode === undefined ? { ...only, mode: after.mode } : { ...after, tls: only.tls };
   const [obstacle] = proxies.flatMap(({ pools }) => obstacleTo(rules, pools) ?? []);
   const hosts = proxies.flatMap(({ id, pools }) => (obstacleTo(rules, pools) === obstacle ? id : []));
   return obstacle && poolRefusal('pool-change-hindered', hosts, { obstacle, hosts });
@@ -117,8 +124,8 @@ async function shortage(
   const total = restarts ? (wanted ?? present) : Math.min(wanted ?? present, present);
   if (needed <= total - reserved || (!hasGrown && total >= present)) return undefined;
   return poolRefusal('pool-change-too-large', [], {
-    ...{ hosts: hosts.all, perHost: hostConnections(rules), needed, total, reserved },
-    sessions: hosts.withSessions * (rules.sessions ?? USUAL_POOLS.sessions),
+    ...{ hosts: hosts.all, needed, total, reserved },
+    ...clientConnections(rules, hosts),
     advised: roundedUp(needed + reserved, 50),
   });
 }

@@ -20,6 +20,7 @@ import {
   whyNotPools,
   type PoolChange,
 } from './pool-change.js';
+import { modeNotes } from './pool-modes.js';
 import { poolSources } from './pool-sources.js';
 
 /** As for an operation that has stopped half-way. */
@@ -76,6 +77,9 @@ export async function propose(
   const { config, signal } = context;
   const sources = poolSources(config, opened);
   const change = { before, after: proposal, restarts: wish.restartsFor !== 'none', allowsAnyName };
+  if (changesPools(change))
+    for (const line of modeNotes(change, (await sources.proxies.list(signal)).proxies))
+      output.write(`${line}\n`);
   const why = wish.isForced ? undefined : await whyNotPools(change, sources, signal);
   if (asks && why === undefined && changes.length > 0 && !config['dry-run']) await requireYes(context);
   // Without a proposal, the members still confirm that the spec is in effect, and so do the proxies.

@@ -2,8 +2,8 @@ import { endpointUri, type EndpointUriOptions } from '../../domain/routing/conne
 import type { LocalEndpoint } from '../../setup/programs/endpoints.js';
 
 const purposes: Readonly<Record<LocalEndpoint['name'], string>> = {
-  pooled: 'for most applications. A switchover causes no error',
-  session: 'for LISTEN, advisory locks, migrations and pg_dump. A switchover closes each session',
+  pooled: 'for applications. A switchover causes no error',
+  session: 'for migrations and pg_dump. It is never pooled, and a switchover does not wait long for it',
   'read-only': 'for queries that may see slightly old data. They run on the standbys',
 };
 

@@ -239,7 +239,17 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const standbys =
     parts.probeStandby &&
     new StandbyWatch({ views, primary, bouncers: all, probe: parts.probeStandby, cut: parts.hold.cut, log });
-  const relay = parts.relay && new RelayWatch(parts.relay, () => requests.phase !== undefined);
+  const relay =
+    parts.relay &&
+    new RelayWatch({
+      ...parts.relay,
+      isMoving: (): boolean => requests.phase !== undefined,
+      hasClients: (name): boolean =>
+        loads.some(
+          ({ endpoint, databases }) =>
+            endpoint === name && databases.value.some(({ servers }) => servers > 0),
+        ),
+    });
   const requests: PauseRequestHandler = new PauseRequestHandler({
     id: parts.identity.id,
     requests: parts.requests,
@@ -371,8 +381,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     backends: {
       pooled: pooled?.backends,
       sessions: others.session?.sessions,
-      carried: others.session?.carried,
     },
+    carried: [others.session?.carried, relay?.carried].filter((one) => one !== undefined),
     relay: relay?.state,
     mostPooled: keepers.map(({ most }) => most),
     slowQueues: waiting.map(({ lasting }) => lasting),

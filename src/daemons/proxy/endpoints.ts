@@ -8,8 +8,8 @@ import { readOnlyIni } from '../../adapters/pgbouncer/endpoints/read-only-ini.js
 import { PgBouncerSessions } from '../../adapters/pgbouncer/endpoints/session-control.js';
 import { sessionIni } from '../../adapters/pgbouncer/endpoints/session-ini.js';
 import type { PgBouncerIni } from '../../adapters/pgbouncer/pgbouncer-ini.js';
+import type { LaneFile } from '../../adapters/pgbouncer/relayed/lane-file.js';
 import { RelayedPgBouncer } from '../../adapters/pgbouncer/relayed/relayed-bouncer.js';
-import type { RelayLane } from '../../domain/routing/relay.js';
 import type { EndpointParts } from '../../proxy/endpoints/endpoints.js';
 import { places } from '../../setup/places.js';
 import type { StagedFiles } from './staging.js';
@@ -23,7 +23,7 @@ export function endpointsOf(
   abilities: BouncerAbilities,
   log: Log,
   staged?: StagedFiles,
-  lanes: Partial<Record<EndpointName, RelayLane>> = {},
+  files: Partial<Record<EndpointName, LaneFile>> = {},
 ): EndpointParts & Readonly<Record<'session' | 'readOnly', RealEndpoint | undefined>> {
   const timeout = config['pgbouncer-timeout'];
   const endpoint = (
@@ -33,7 +33,7 @@ export function endpointsOf(
     Console = RelayedPgBouncer,
   ): RealEndpoint | undefined => {
     if (port === 0) return undefined;
-    const lane = lanes[name];
+    const laneFile = files[name];
     const console = {
       socketDir: config['pgbouncer-socket-dir'][0] ?? '',
       port,
@@ -45,12 +45,12 @@ export function endpointsOf(
       delaysPackets: config['delay-packets'],
       log,
     };
-    const bouncer = new Console(console, lane);
-    const options = { endpoint: name, port, derive, pooled, abilities, timeout, lane };
+    const bouncer = new Console(console, laneFile);
+    const options = { endpoint: name, port, derive, pooled, abilities, timeout, laneFile };
     return {
       name,
       bouncer,
-      connections: bouncer.connections,
+      connections: bouncer.pooled,
       config: new EndpointIni({ ...options, writerOf: (path) => staged?.add(path, [bouncer]) }),
     };
   };

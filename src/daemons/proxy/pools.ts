@@ -15,10 +15,12 @@ export interface PoolFeedParts {
   readonly bouncers: readonly PgBouncer[];
   readonly endpoints: ReturnType<typeof endpointsOf>;
   readonly abilities: Pick<BouncerAbilities, 'sizesRoles'>;
+  /** Whether `pool-mode` can give sessions. */
+  readonly hasModes?: boolean;
 }
 
 /** Connects the pools in the spec with the files and the PgBouncers of this host. */
-export function poolFeed({ spec, ini, bouncers, endpoints, abilities }: PoolFeedParts): PoolFeed {
+export function poolFeed({ spec, ini, bouncers, endpoints, abilities, hasModes }: PoolFeedParts): PoolFeed {
   const readers = [
     ...bouncers.map((bouncer) => ({ bouncer, config: ini })),
     ...[endpoints.session, endpoints.readOnly].filter((one) => one !== undefined),
@@ -26,6 +28,7 @@ export function poolFeed({ spec, ini, bouncers, endpoints, abilities }: PoolFeed
   const describe = untilChanged((text: string, sizesRoles: boolean | undefined) => ({
     lacks: [...(sizesRoles === false ? ['role-sizes'] : []), ...(offersTls(settingsOf(text)) ? [] : ['tls'])],
     template: summaryOf(text),
+    ...(hasModes === true && { hasModes }),
   }));
   return new PoolFeed({
     spec,

@@ -36,7 +36,7 @@ import { stagedFiles } from './staging.js';
 import { installedNotices } from '../../operations/recovery/installed.js';
 import { places } from '../../setup/places.js';
 import { lostHostsOf, proxyRecoveryWatch } from './recovery.js';
-import { relayOf } from './relay.js';
+import { installedMinor, relayOf } from './relay.js';
 import { buildId, version } from '../../util/version.js';
 import { proxyTrials } from '../trials.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
@@ -52,8 +52,15 @@ import { withTimeout } from '../../util/time/deadline.js';
 import { WaitingClients } from '../../util/tasks/waiting-clients.js';
 
 export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal, env }) => {
-  const bouncers = bouncersOf(config, { delaysPackets: config['delay-packets'], log });
-  const abilities = new BouncerAbilities(bouncers);
+  const isInstalled = config['pgbouncer-password-file'] === places.bouncerPassword;
+  const runtime = runtimeFolder() || dirname(config['proxy-socket']);
+  const relay = relayOf(config, { folder: `${runtime}-relay`, build: await buildId() }, isInstalled, {
+    get isRecent(): boolean {
+      return abilities.isRecent;
+    },
+  });
+  const bouncers = bouncersOf(config, { delaysPackets: config['delay-packets'], log }, relay?.files.pooled);
+  const abilities = new BouncerAbilities(bouncers, isInstalled ? await installedMinor(signal) : undefined);
   const waitingClients = new WaitingClients();
   const notices = isOwnEtcd(config) ? await installedNotices(log, places.proxyState) : undefined;
   const staged = stagedFiles({
@@ -64,13 +71,12 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
   });
   const writer = staged.add(config['pgbouncer-config-file'], bouncers);
   // Only the PgBouncers of `pgcm init` and `pgcm join` can have such a copy.
-  const siteCopy =
-    config['pgbouncer-password-file'] === places.bouncerPassword ? new SiteCopy(places) : undefined;
+  const siteCopy = isInstalled ? new SiteCopy(places) : undefined;
   await siteCopy?.look(signal);
   // Read the pgbouncer.ini template first: if it is invalid, pgcm exits before it has changed anything.
   const bouncerConfig = await openTemplate(
     config,
-    { abilities, readers: bouncers, writer, siteCopy },
+    { abilities, readers: bouncers, writer, siteCopy, laneFile: relay?.files.pooled },
     signal,
   );
   await abilities.look(signal);
@@ -79,9 +85,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
   const vitals = new Vitals();
   const running = await version(signal);
   const toPostgres = await postgresTls(config);
-  const runtime = runtimeFolder() || dirname(config['proxy-socket']);
-  const relay = relayOf(config, { folder: `${runtime}-relay`, build: await buildId() });
-  const endpoints = endpointsOf(config, bouncerConfig, abilities, log, staged, relay?.lanes);
+  const endpoints = endpointsOf(config, bouncerConfig, abilities, log, staged, relay?.files);
   const writing = [...bouncers, ...(endpoints.session ? [endpoints.session.bouncer] : [])];
   const probe = routeProbe(config, toPostgres, SLOWEST_ANSWER);
   const holdPath = join(runtime, `${basename(config['proxy-socket'])}.hold`);
@@ -90,6 +94,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
     return openTemplate((await rereadConfig?.(limit)) ?? config, { abilities, readers: bouncers }, limit);
   });
   const host = await keepHostName(config['member-name']);
+  relay?.open();
   const { daemon, choosing, silence } = wireProxy(config, {
     etcd,
     vitals,
@@ -97,7 +102,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
     version: running,
     certificateExpires: () => etcdTls?.expires,
     bouncers,
-    connections: bouncers.map(({ connections }) => connections),
+    connections: bouncers.map(({ pooled }) => pooled),
     config: bouncerConfig,
     siteCopy,
     detours: detourFeed(config, etcd, bouncerConfig),
@@ -109,6 +114,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
       bouncers,
       endpoints,
       abilities,
+      hasModes: relay?.files.pooled !== undefined,
     }),
     processorTime,
     waitingClients,
@@ -180,7 +186,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
 /** Opens the template of pgbouncer.ini. An invalid template is a usage error (exit status 2). */
 async function openTemplate(
   config: ConfigOf<'proxy'>,
-  pgbouncer: Pick<PgBouncerIniOptions, 'abilities' | 'readers' | 'writer' | 'siteCopy'>,
+  pgbouncer: Pick<PgBouncerIniOptions, 'abilities' | 'readers' | 'writer' | 'siteCopy' | 'laneFile'>,
   signal: AbortSignal,
 ): Promise<PgBouncerIni> {
   try {

@@ -41,6 +41,8 @@ export interface PooledClient extends Omit<Connection, 'state' | 'wait'> {
   readonly waited?: Milliseconds | undefined;
   /** The `serverKey` of the connection that it has. */
   readonly server?: string | undefined;
+  /** Whether that connection is a session of the relay. */
+  readonly hasSession?: boolean | undefined;
 }
 
 /** What one PgBouncer says. */
@@ -103,19 +105,16 @@ export function joinClients(
   );
   const pooled = [...proxies].flatMap(([host, endpoints]) =>
     endpoints.flatMap(({ endpoint, clients }) =>
-      clients.map(({ waited, server, ...client }): ListedClient => {
+      clients.map(({ waited, server, hasSession, ...client }): ListedClient => {
+        const isSession = hasSession === true || endpoint === 'session';
         const backend = backends.get(server ?? '');
         const own = { host, endpoint, ...client, member: backend?.member, pid: backend?.pid };
         if (waited !== undefined) return { ...own, state: 'waiting', wait: 'pool', elapsed: waited };
         // Only a session keeps a connection while it is idle. For other clients, such a row is from a moment ago.
-        if (backend !== undefined && (backend.state !== 'idle' || endpoint === 'session'))
+        if (backend !== undefined && (backend.state !== 'idle' || isSession))
           return { ...own, state: backend.state, wait: backend.wait, elapsed: backend.elapsed };
         const state =
-          server === undefined
-            ? 'idle'
-            : backend === undefined && endpoint === 'session'
-              ? 'unknown'
-              : 'active';
+          server === undefined ? 'idle' : backend === undefined && isSession ? 'unknown' : 'active';
         return { ...own, state, wait: '', elapsed: undefined };
       }),
     ),

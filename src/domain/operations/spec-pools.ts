@@ -10,6 +10,7 @@ export interface OwnPool {
 
 /** What the spec changes in each host's template. */
 export interface PoolRules {
+  readonly mode: string | undefined;
   readonly size: number | undefined;
   readonly connections: number | undefined;
   readonly clients: number | undefined;
@@ -22,6 +23,12 @@ export interface PoolRules {
 /** The values of a host that `pgcm init` or `pgcm join` has set up. */
 export const USUAL_POOLS = { size: 20, connections: 40, sessions: 50 } as const;
 
+const SESSIONS_BY_DEFAULT = 250;
+
+/** The sessions of each endpoint of a host. @param areUsual whether clients get a session unless their database is pooled */
+export const sessionLimit = ({ sessions }: Partial<PoolRules>, areUsual: boolean): number =>
+  sessions ?? (areUsual ? SESSIONS_BY_DEFAULT : USUAL_POOLS.sessions);
+
 type ValueCheck = (value: string) => string | undefined;
 
 const between =
@@ -31,17 +38,17 @@ const between =
       ? undefined
       : `must be a whole number from ${least} to ${most}`;
 
-/** A session keeps its backend, so a pause would wait for it, and a reset after each transaction would destroy it. */
-function checkMode(value: string): string | undefined {
-  if (value === 'session')
-    return 'cannot be session, because a switchover would wait for these clients, and then fail. Connect them to port 6433 instead';
-  return ['transaction', 'statement'].includes(value) ? undefined : 'must be transaction or statement';
-}
+const MODES: Readonly<Record<string, readonly string[]>> = {
+  all: ['session', 'transaction'],
+  database: ['session', 'transaction', 'statement'],
+  // PgBouncer cannot pause one role of a database.
+  role: ['transaction', 'statement'],
+};
 
 /** The most clients leave room below LimitNOFILE in PgBouncer's units. A session takes two files. */
 const CHECKS: ReadonlyMap<string, ValueCheck> = new Map([
   ['pool-size', between(1, 5_000)],
-  ['pool-mode', checkMode],
+  ['pool-mode', () => undefined],
   ['host-connections', between(2, 10_000)],
   ['host-clients', between(100, 50_000)],
   ['host-sessions', between(5, 10_000)],
@@ -49,10 +56,11 @@ const CHECKS: ReadonlyMap<string, ValueCheck> = new Map([
 ]);
 
 /** The names that concern no single database or role. */
-export const HOST_POOL_NAMES: readonly string[] = [...CHECKS.keys()].filter((name) => name !== 'pool-mode');
+export const HOST_POOL_NAMES: readonly string[] = [...CHECKS.keys()];
 
 /** For each setting of PgBouncer, the name that replaces it. */
 export const NAMES_IN_PGBOUNCER: ReadonlyMap<string, string> = new Map([
+  ['pool_mode', 'pool-mode'],
   ['default_pool_size', 'pool-size'],
   ['max_db_connections', 'host-connections'],
   ['max_user_connections', 'host-connections'],
@@ -79,7 +87,9 @@ export function mistakeInPool(name: string, value: string): string | undefined {
   const [, kind, subject = '', setting = name] = OWN_NAME.exec(name) ?? [];
   const ofSubject = kind && mistakeInSubject(kind, subject);
   if (ofSubject) return `${quote(name, 100)}: ${ofSubject}`;
-  const why = CHECKS.get(setting)?.(value);
+  const modes = setting === 'pool-mode' ? MODES[kind ?? 'all'] : undefined;
+  const why =
+    modes?.includes(value) === false ? `must be ${modes.join(' or ')}` : CHECKS.get(setting)?.(value);
   return why && `${name} ${why}`;
 }
 
@@ -96,6 +106,7 @@ export function poolRulesOf(values: Values = {}): PoolRules {
   const numberOf = (name: string): number | undefined => Number(valid.get(name)) || undefined;
   return {
     ...own,
+    mode: valid.get('pool-mode'),
     size: numberOf('pool-size'),
     connections: numberOf('host-connections'),
     clients: numberOf('host-clients'),

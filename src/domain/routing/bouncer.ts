@@ -24,7 +24,7 @@ export interface BouncerDatabase {
   readonly paused: boolean;
   /** If undefined, the global pool_mode applies. */
   readonly poolMode?: PoolMode | undefined;
-  /** Whether it leads to the relay. `host`, `port` and `paused` are then the relay's. */
+  /** Whether the relay has its sessions, and pauses them. */
   readonly isRelayed?: boolean;
 }
 
@@ -83,6 +83,12 @@ export interface Bouncer {
    * and then throws. So PgBouncer stays paused only if an earlier `pause` or `hold` is still in force.
    */
   pause(scope: PauseScope, signal: AbortSignal): Promise<void>;
+
+  /**
+   * After `pause`: waits until the relay holds all its sessions.
+   * @param limit for their open transactions. The relay's own work takes as long as it needs
+   */
+  untilHeld?(limit: Milliseconds, signal: AbortSignal): Promise<void>;
 
   /**
    * Sends PAUSE, but does not wait for open transactions. Use this method when the primary is lost, because

@@ -4,11 +4,12 @@ import {
   mistakeInPool,
   mistakesInPools,
   poolRulesOf,
+  sessionLimit,
   USUAL_POOLS,
   type PoolRules,
 } from '../operations/spec-pools.js';
 import type { Values } from '../operations/spec.js';
-import type { FullPool } from './pool-state.js';
+import { givesSessions, type FullPool, type PoolSetup } from './pool-state.js';
 
 /** Whether the limits of all hosts fit into max_connections. `pgcm config` and the advice of `pgcm status` count alike. */
 
@@ -17,25 +18,37 @@ export interface HostCounts {
   readonly all: number;
   /** At least 1. */
   readonly withSessions: number;
+  /** That of a typical host. It tells the mode that the templates have. */
+  readonly setup?: PoolSetup | undefined;
 }
 
 export function countHosts(proxies: readonly ProxyState[], seen: readonly SeenProxy[]): HostCounts {
   return {
     all: Math.max(1, new Set([...proxies, ...seen].map(({ id }) => id)).size),
     withSessions: Math.max(1, proxies.filter(({ backends }) => backends?.sessions.length).length),
+    ...(proxies[0]?.pools?.hasModes === true && { setup: proxies[0].pools }),
   };
 }
 
 /** Each proxy has the probe, and the query for the roles. */
 export const ownConnections = (proxies: number): number => 2 * proxies + 5;
 
-/** Most hosts never have a session, so only those that have one count with their limit. */
-export function connectionsNeeded(rules: PoolRules, { all, withSessions }: HostCounts): number {
-  return (
-    all * hostConnections(rules) +
-    withSessions * (rules.sessions ?? USUAL_POOLS.sessions) +
-    ownConnections(all)
-  );
+/** What the pools of one host, and the sessions of all, can take. */
+export function clientConnections(
+  rules: PoolRules,
+  { withSessions, setup }: HostCounts,
+): { readonly perHost: number; readonly sessions: number } {
+  // Most hosts never use the session endpoint, so only those that do count with their limit.
+  if (!givesSessions(rules, setup))
+    return { perHost: hostConnections(rules), sessions: withSessions * sessionLimit(rules, false) };
+  // The hosts share what the pools leave, and the relays refuse the rest. One must be able to reach its own limit.
+  const hasPools = rules.database.values().some(({ mode = 'session' }) => mode !== 'session');
+  return { perHost: hasPools ? hostConnections(rules) : 0, sessions: sessionLimit(rules, true) };
+}
+
+export function connectionsNeeded(rules: PoolRules, hosts: HostCounts): number {
+  const { perHost, sessions } = clientConnections(rules, hosts);
+  return hosts.all * perHost + sessions + ownConnections(hosts.all);
 }
 
 export const roundedUp = (value: number, step: number): number => Math.ceil(value / step) * step;

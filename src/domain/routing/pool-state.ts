@@ -12,16 +12,30 @@ export interface PoolSetup {
   readonly lacks: readonly string[];
   /** What its template results in, without what differs between hosts by design. */
   readonly template: readonly Setting[];
+  /** Whether it can give sessions on every port. Only a host of `pgcm init` or `pgcm join` can. */
+  readonly hasModes?: boolean | undefined;
 }
 
-export type PoolObstacle = 'old' | 'spec' | 'role-sizes' | 'tls';
+export type PoolObstacle = 'old' | 'spec' | 'role-sizes' | 'tls' | 'no-modes' | 'pools-all' | 'role-pools';
+
+/** Whether a host's clients get a session, unless their database is pooled. */
+export function givesSessions({ mode }: Pick<PoolRules, 'mode'>, setup: PoolSetup | undefined): boolean {
+  const ofTemplate = setup?.template.find(({ name }) => name === 'pool_mode')?.value ?? 'session';
+  return setup?.hasModes === true && (mode ?? ofTemplate) === 'session';
+}
 
 /** What keeps a host from following these rules. A proxy without a `setup` is of 0.6.0. */
 export function obstacleTo(rules: PoolRules, setup: PoolSetup | undefined): PoolObstacle | undefined {
   if (setup === undefined) return 'old';
+  const modes = [...rules.database.values()].flatMap(({ mode }) => mode ?? []);
+  const hasSessions = givesSessions(rules, setup);
+  if (setup.hasModes !== true && [rules.mode, ...modes].some((mode) => mode === 'session')) return 'no-modes';
+  if (!hasSessions && modes.includes('session')) return 'pools-all';
+  if (hasSessions && rules.role.size > 0) return 'role-pools';
+  const poolsSome = hasSessions && modes.some((mode) => mode !== 'session');
   const needs = [
     ['spec', true],
-    ['role-sizes', rules.role.values().some(({ size }) => size !== undefined)],
+    ['role-sizes', poolsSome || rules.role.values().some(({ size }) => size !== undefined)],
     ['tls', rules.tls === 'require'],
   ] as const;
   return needs.find(([name, isNeeded]) => isNeeded && setup.lacks.includes(name))?.[0];

@@ -1,16 +1,13 @@
 import type { Milliseconds } from '../time.js';
-import type { LaneName, LaneQueue, LaneReport, LaneServer } from './relay.js';
+import type { LaneName, LaneQueue, LaneReport, LaneRoute, LaneServer } from './relay.js';
 
 /**
  * The lines of JSON between `pgcm proxy` and the relay. An update does not restart the relay, so a later release may only
  * add fields.
  */
 
-export const CONTROL_SOCKET = 'control';
-
 /** An order replaces only the fields that it has. */
-export interface LaneOrders {
-  readonly servers?: readonly LaneServer[];
+export interface LaneOrders extends Partial<Omit<LaneRoute, 'settings'>> {
   /** Whether any server will do, and a session may end its transaction on one that has left the list. */
   readonly isForReaders?: boolean;
   /** The texts of the files, and PgBouncer's server_tls_sslmode. */
@@ -27,9 +24,15 @@ export interface LaneOrders {
   readonly next?: readonly LaneServer[];
 }
 
+export interface LaneState extends Pick<LaneRoute, 'servers' | 'detours'> {
+  readonly isPaused: boolean;
+  /** Whether it has ever been told how to verify its servers. */
+  readonly hasTls: boolean;
+}
+
 /** For each request: what it carries, and its result. */
 export interface RelayCalls {
-  order: [LaneOrders, { readonly servers: readonly LaneServer[]; readonly isPaused: boolean }];
+  order: [LaneOrders, LaneState];
   settle: [{ readonly limit: Milliseconds; readonly surveys?: boolean }, boolean];
   report: [object, LaneReport];
   queues: [object, readonly LaneQueue[]];

@@ -10,15 +10,42 @@ export type LaneName = keyof typeof LANE_PORTS;
 
 export const laneNames = Object.keys(LANE_PORTS) as readonly LaneName[];
 
+/** Added to a lane's number, this gives its socket for transaction pools. */
+export const POOLED_OFFSET = 1_000;
+
+/** The names of the sockets, in the order of pgcm-relay.socket. */
+export const CONTROL_SOCKET = 'control';
+export const laneSocket = (port: number): string => `.s.PGSQL.${port}`;
+export const RELAY_SOCKETS: readonly string[] = [
+  CONTROL_SOCKET,
+  ...[0, POOLED_OFFSET].flatMap((offset) => laneNames.map((name) => laneSocket(LANE_PORTS[name] + offset))),
+];
+
 export interface LaneServer {
   readonly host: string;
   readonly port: number;
+  /** The name of the database there, if the login has another one. */
+  readonly database?: string | undefined;
+}
+
+/** Sessions that log in to the database `name` go to other servers than the lane's. */
+export interface LaneDetour {
+  readonly name: string;
+  readonly servers: readonly LaneServer[];
 }
 
 /** What the file of a PgBouncer says about its way to PostgreSQL. The relay takes the same way. */
 export interface LaneRoute {
   readonly servers: readonly LaneServer[];
+  readonly detours: readonly LaneDetour[];
   readonly settings: Readonly<Record<string, string>>;
+  /** The settings of a connection string that PgBouncer may accept. */
+  readonly tracked: readonly string[];
+  /** Settings for each login. */
+  readonly startup: Readonly<Record<string, string>>;
+  readonly mostSessions: number;
+  /** server_reset_query. */
+  readonly reset: string;
 }
 
 export interface RelayedSession {
@@ -38,6 +65,10 @@ export interface RelayedSession {
 
 export interface LaneReport {
   readonly sessions: readonly RelayedSession[];
+  /** The connections of transaction pools. */
+  readonly pooled: readonly RelayedSession[];
+  /** Whether it has all the sessions that it may have. */
+  readonly isFull: boolean;
   /** This and `closed` count from the start of the last pause. */
   readonly carried: number;
   readonly closed: readonly RelayedSession[];
@@ -56,12 +87,15 @@ export interface LaneQueue {
  * is down, the methods succeed, and find no session.
  */
 export interface RelayLane {
+  readonly name: LaneName;
   /** PgBouncer's `host` and `port` for this lane. */
   readonly socket: LaneServer;
+  readonly pooledPort: number;
   /** Whether new sessions may be sent to it. */
   readonly isUsable: boolean;
   /** As the relay has confirmed them. */
   readonly servers: readonly LaneServer[];
+  readonly detours: readonly LaneDetour[];
   readonly isPaused: boolean;
   /** Notes the route of a file that is about to be written. It waits for the disk only if the route names other files. */
   plan(route: LaneRoute, signal: AbortSignal): Promise<void>;
@@ -128,6 +162,10 @@ export interface RelayState {
   /** Whether it still runs the code from before an update. */
   readonly isOld?: boolean | undefined;
   readonly isSaturated?: boolean | undefined;
+  /** The endpoints that refuse further sessions. */
+  readonly full?: readonly { readonly endpoint: string; readonly limit: number }[] | undefined;
+  /** The endpoints whose PgBouncer must restart before it accepts the settings of a connection string. */
+  readonly awaitRestart?: readonly string[] | undefined;
   /** The result of the last switchover. */
   readonly move?: (SessionTally & { readonly request: string }) | undefined;
 }

@@ -14,7 +14,10 @@ import type { WaitingClients } from '../../util/tasks/waiting-clients.js';
 
 export interface ReadOnlyEndpointOptions {
   readonly applier: EndpointApplier;
-  readonly bouncer: Pick<Bouncer, 'name' | 'untilNoLogins' | 'pause' | 'hold' | 'resume' | 'finishResume'>;
+  readonly bouncer: Pick<
+    Bouncer,
+    'name' | 'untilNoLogins' | 'pause' | 'untilHeld' | 'hold' | 'resume' | 'finishResume'
+  >;
   readonly routes: Latest<RouteState>;
   readonly topology: Latest<PublishedTopology | undefined>;
   readonly views: Pick<RouteViews, 'of' | 'lastLost'>;
@@ -65,9 +68,10 @@ export class ReadOnlyEndpoint implements Service {
     const { bouncer } = this.#options;
     this.#told = 'paused';
     const what = `PAUSE on ${bouncer.name}, which waits for open transactions`;
-    const pause = Promise.resolve(bouncer.untilNoLogins?.('all', signal)).then(() =>
-      runWithDeadline(what, timeout, signal, (on) => bouncer.pause('all', on)),
-    );
+    const pause = Promise.resolve(bouncer.untilNoLogins?.('all', signal)).then(async () => {
+      await runWithDeadline(what, timeout, signal, (on) => bouncer.pause('all', on));
+      await bouncer.untilHeld?.(timeout, signal);
+    });
     this.#pause = pause.catch(() => undefined);
     // A PgBouncer that is down has no clients, and must not prevent a switchover.
     await pause.catch((error: unknown) => {

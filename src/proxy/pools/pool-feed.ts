@@ -18,7 +18,7 @@ export interface PoolFeedOptions {
   };
   /** The appliers of the route then find their files outdated. */
   readonly use: (values: Values) => void;
-  readonly describe: () => Pick<PoolSetup, 'lacks' | 'template'>;
+  readonly describe: () => Pick<PoolSetup, 'lacks' | 'template' | 'hasModes'>;
   /** Why a PgBouncer does not use these values, or undefined if all do. */
   readonly mismatch: (values: Values, signal: AbortSignal) => Promise<string | undefined>;
 }
@@ -77,7 +77,7 @@ export class PoolFeed implements Chore {
   async look(signal: AbortSignal): Promise<void> {
     const { describe, mismatch } = this.#options;
     const [wanted, before] = [this.#wanted, this.setup.value];
-    const { lacks, template } = describe();
+    const { lacks, ...described } = describe();
     let progress: Pick<PoolSetup, 'applied' | 'error'> =
       before.applied === undefined ? {} : { applied: before.applied };
     if (wanted !== undefined && (wanted.mark !== before.applied || !isDeepStrictEqual(lacks, before.lacks))) {
@@ -86,7 +86,7 @@ export class PoolFeed implements Chore {
       if (error === undefined) progress = { applied: wanted.mark };
       else progress = monotonic() - wanted.since < APPLIED_WITHIN ? {} : { error };
     }
-    const next = { ...progress, lacks: this.#isDenied ? ['spec', ...lacks] : lacks, template };
+    const next = { ...progress, lacks: this.#isDenied ? ['spec', ...lacks] : lacks, ...described };
     if (!isDeepStrictEqual(next, before)) this.setup.set(next);
   }
 }

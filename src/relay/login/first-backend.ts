@@ -4,7 +4,7 @@ import { sleep } from '../../util/time/deadline.js';
 import { LOGIN_TIMEOUT } from '../carrier.js';
 import type { RelayOrders } from '../orders.js';
 import { Backend } from '../wire/backend.js';
-import { connectTo, isSameTarget, UntrustedServer, type RelayTarget } from '../wire/connect.js';
+import { connectTo, isSameTarget, startupFor, UntrustedServer, type RelayTarget } from '../wire/connect.js';
 import { frame } from '../wire/frames.js';
 import type { Authenticator } from '../wire/login.js';
 import type { LoginDesk } from './desk.js';
@@ -104,7 +104,7 @@ export class FirstBackend {
     timeout.addEventListener('abort', abort);
     backend.borrow();
     try {
-      await backend.ask([startup], authenticator(backend));
+      await backend.ask([startupFor(server, startup)], authenticator(backend));
     } catch (error) {
       throw lossOf(backend, timeout.aborted ? timeout.reason : error);
     } finally {

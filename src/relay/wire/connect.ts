@@ -2,11 +2,13 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { checkServerIdentity, connect as connectTls, type SecureContext } from 'node:tls';
 import type { Milliseconds } from '../../domain/time.js';
-import { frame, int32, SSL_REQUEST } from './frames.js';
+import { CANCEL_REQUEST, frame, int32, SSL_REQUEST, stringsIn } from './frames.js';
 
 export interface RelayTarget {
   readonly host: string;
   readonly port: number;
+  /** Replaces the database of the login. */
+  readonly database?: string | undefined;
 }
 
 export interface RelayTls {
@@ -67,4 +69,23 @@ export async function connectTo(server: RelayTarget, tls: RelayTls, signal: Abor
   } finally {
     socket.off('close', onClose);
   }
+}
+
+export function startupFor({ database }: RelayTarget, startup: Buffer): Buffer {
+  if (database === undefined) return startup;
+  const name = Buffer.from(database).toString('latin1');
+  const words = stringsIn(startup.subarray(8, -1));
+  const changed = words.map((word, at) => (at % 2 === 1 && words[at - 1] === 'database' ? name : word));
+  return frame('', startup.subarray(4, 8), ...changed, '');
+}
+
+/** Returns when the server has taken the request, so that it cannot hit a later statement. */
+export async function sendCancel(
+  { server, key }: { readonly server: RelayTarget; readonly key: Buffer },
+  tls: RelayTls,
+  signal: AbortSignal,
+): Promise<void> {
+  const socket = await connectTo(server, tls, signal);
+  socket.resume().write(frame('', int32(CANCEL_REQUEST), key));
+  await once(socket, 'close', { signal }).finally(() => socket.destroy());
 }

@@ -9,7 +9,7 @@ const CAN_RESERVE = 16;
 /** Replaces initdb's max_connections in the text of postgresql.conf. */
 export function withConnectionSlots(config: string, version: number): string {
   const lines = [
-    '# Enough for the pools and sessions of five hosts. If more are needed, pgcm status says so.',
+    '# The hosts share these for their sessions and pools. If more are needed, pgcm status says so.',
     `max_connections = ${MAX_CONNECTIONS}`,
     ...(version >= CAN_RESERVE
       ? ["# For pgcm's own logins.", `reserved_connections = ${RESERVED_CONNECTIONS}`]

@@ -174,14 +174,19 @@ ssl_cert_file = '${places.postgresCert}'
 ssl_key_file = '${places.postgresKey}'
 `;
 
+const SESSIONS = `; Each client gets a session, which pgcm's relay carries to a new primary. The sizes, the reset and the lifetime below
+; apply only to transaction pooling. To choose that, run: pgcm config set database.NAME.pool-mode=transaction
+pool_mode = session`;
+
 /**
- * Adapts the example template for PgBouncer: all databases point to the primary, and all connections to PostgreSQL are
+ * Adapts the example template for PgBouncer: all databases point to the primary, clients get sessions, and all connections to PostgreSQL are
  * encrypted.
  */
 export function bouncerTemplate(example: string, host: 'database' | 'app', port: number): string {
   const changes: readonly (readonly [RegExp, string])[] = [
     [/^app = (host=\{\{\.Host\}\} port=)5432 dbname=app$/m, `* = $1${port}`],
     [/ port=5432 dbname=app$/m, ` port=${port} dbname=app`],
+    [/^; Do not use session pooling:(?:.*\n)+?pool_mode = transaction$/m, SESSIONS],
     [/^listen_addr = .*$/m, `listen_addr = ${host === 'app' ? 'localhost' : '*'}`],
     [/^server_tls_sslmode = .*$/m, 'server_tls_sslmode = verify-full'],
     [/^;server_tls_ca_file = .*$/m, `server_tls_ca_file = ${places.ca}${clientTls(host)}`],

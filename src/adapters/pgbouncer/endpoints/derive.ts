@@ -65,7 +65,7 @@ export type Parameter = readonly [name: string, value: string];
 export function withEntries(
   ini: string,
   section: 'databases' | 'users',
-  change: (parameters: readonly Parameter[]) => readonly Parameter[],
+  change: (parameters: readonly Parameter[], key: string) => readonly Parameter[],
 ): string {
   return linesOf(ini)
     .flatMap((line) => {
@@ -74,7 +74,7 @@ export function withEntries(
         ([, name = '', value = '']): Parameter => [name, value],
       );
       if (before.length === 0) return [line.text];
-      const after = change(before).map((parameter) => parameter.join('='));
+      const after = change(before, line.entry.key).map((parameter) => parameter.join('='));
       return after.length === 0 ? [] : [`${line.entry.key} = ${after.join(' ')}`];
     })
     .join('\n');

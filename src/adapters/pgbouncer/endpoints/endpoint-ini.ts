@@ -2,7 +2,6 @@ import { dirname, join } from 'node:path';
 import type { WrittenConfig } from '../../../domain/routing/bouncer-config.js';
 import type { EndpointConfig, EndpointName } from '../../../domain/routing/endpoints.js';
 import { PgcmError } from '../../../domain/errors.js';
-import type { LaneRoute, RelayLane } from '../../../domain/routing/relay.js';
 import type { RouteView } from '../../../domain/routing/route-view.js';
 import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { templateText } from '../../templates/template-text.js';
@@ -16,7 +15,7 @@ import { directWriter, type IniWriter } from '../loading/ini-writer.js';
 import type { PgBouncerIni } from '../pgbouncer-ini.js';
 import { poolRulesOf } from '../../../domain/operations/spec-pools.js';
 import { poolsIn, tlsSettings } from '../pools/pool-lines.js';
-import { laneRouteOf, pastRelay, throughRelay } from '../relayed/relayed-lines.js';
+import type { LaneFile, LaneLines } from '../relayed/lane-file.js';
 import { linesOf, ownPlaces, settingsOf, withSettings, type BouncerSettings } from './derive.js';
 import { untilChanged } from '../../../util/tasks/remembered.js';
 import { proxyRounds } from '../../../util/tasks/rounds.js';
@@ -30,8 +29,8 @@ export interface Derivation {
   readonly isRecent: boolean;
   /** The settings in NAME.local.ini. */
   readonly local?: BouncerSettings;
-  /** Whether sessions go through the relay. */
-  readonly isRelayed?: boolean;
+  /** Whether the endpoint has a lane of the relay. */
+  readonly hasLane?: boolean;
 }
 
 export interface Derived {
@@ -41,6 +40,7 @@ export interface Derived {
   readonly fixed: BouncerSettings;
   /** The address by which pgcm recognises that PgBouncer has read the file. */
   readonly address: string;
+  readonly lines?: LaneLines;
 }
 
 export interface EndpointIniOptions {
@@ -48,9 +48,9 @@ export interface EndpointIniOptions {
   readonly port: number;
   readonly derive: (from: Derivation) => Derived;
   readonly pooled: Pick<PgBouncerIni, 'name' | 'render'> & Partial<Pick<PgBouncerIni, 'dialect'>>;
-  readonly abilities: Pick<BouncerAbilities, 'preparedStatements'>;
+  readonly abilities: Pick<BouncerAbilities, 'isRecent'>;
   readonly timeout: Limit;
-  readonly lane?: Pick<RelayLane, 'socket' | 'isUsable' | 'plan'> | undefined;
+  readonly laneFile?: LaneFile | undefined;
   readonly writerOf?: (path: string) => IniWriter | undefined;
 }
 
@@ -85,34 +85,34 @@ export class EndpointIni implements EndpointConfig {
   async isCurrent(view: RouteView, signal: AbortSignal): Promise<boolean> {
     if (this.#lookAt === undefined || monotonic() >= this.#lookAt)
       await this.#writer.refresh(() => this.#look(signal));
-    return this.#text === this.#derive(view).ini;
+    const { ini, lines } = this.#derive(view);
+    return this.#text === (this.#options.laneFile?.render(ini, view, lines).text ?? ini);
   }
 
   async write(view: RouteView, signal: AbortSignal): Promise<Pick<WrittenConfig, 'outcome' | 'leads'>> {
     if (this.#lookAt === undefined) await this.#look(signal).catch(() => undefined);
-    await this.#options.lane?.plan(this.#derive(view).route, signal);
-    const { ini, address } = this.#derive(view);
+    const { ini, address, lines } = this.#derive(view);
+    const text = (await this.#options.laneFile?.plan(ini, view, lines, signal)) ?? ini;
     this.#text = undefined;
-    const outcome = await this.#writer.write(ini, signal);
-    this.#text = ini;
-    return { outcome, leads: leadsTo(pastRelay(ini), address, view.detour?.to?.host) };
+    const outcome = await this.#writer.write(text, signal);
+    this.#text = text;
+    return { outcome, leads: leadsTo(ini, address, view.detour?.to?.host) };
   }
 
-  #derive(view: RouteView): Pick<Derived, 'ini' | 'address'> & { readonly route: LaneRoute } {
-    const { pooled, abilities, lane } = this.#options;
+  #derive(view: RouteView): Required<Pick<Derived, 'ini' | 'address' | 'lines'>> {
+    const { pooled, abilities, laneFile } = this.#options;
     return this.#deriveFrom({
       ini: pooled.render(view),
       view,
-      isRecent: (abilities.preparedStatements ?? 'unsupported') !== 'unsupported',
+      isRecent: abilities.isRecent,
       local: this.#local,
-      // The end of an import closes the sessions on its source, and PgBouncer cannot spare the others then.
-      isRelayed: lane?.isUsable === true && view.detour?.to === undefined,
+      hasLane: laneFile !== undefined,
     });
   }
 
   readonly #deriveFrom = untilChanged((from: Parameters<EndpointIniOptions['derive']>[0]) => {
-    const { endpoint, port, derive, lane } = this.#options;
-    const { ini, defaults, fixed, address } = derive(from);
+    const { endpoint, port, derive } = this.#options;
+    const { ini, defaults, fixed, address, lines = { hosts: [address] } } = derive(from);
     const rules = poolRulesOf(poolsIn(ini).values);
     const ofCluster = {
       ...(rules.tls === 'require' && tlsSettings(rules, { ...settingsOf(ini), ...from.local })),
@@ -126,11 +126,7 @@ export class EndpointIni implements EndpointConfig {
       ...ownPlaces(ini, endpoint, port),
     };
     const header = `; Written by pgcm proxy. Put settings for this endpoint alone into ${this.#localFile}.\n`;
-    const direct = withSettings(ini, settings);
-    const route = laneRouteOf(direct, [address]);
-    const text =
-      lane !== undefined && from.isRelayed === true ? throughRelay(direct, route, lane.socket) : direct;
-    return { ini: header + text, address, route };
+    return { ini: header + withSettings(ini, settings), address, lines };
   });
 
   /** @throws PgcmError if NAME.local.ini is unusable. Its last usable settings stay in force. */

@@ -12,13 +12,16 @@ export async function listClients(
   admin: Pick<ConsoleClient, 'ask'>,
   adminDatabase: string,
   signal: AbortSignal,
-  lane?: Pick<RelayLane, 'report'>,
+  lane?: Pick<RelayLane, 'report' | 'socket' | 'pooledPort'>,
 ): Promise<EndpointClients> {
   try {
     const clients = await admin.ask('SHOW CLIENTS', signal);
     const [rows, report] = await Promise.all([admin.ask('SHOW SERVERS', signal), lane?.report(signal)]);
-    const sessions = report?.sessions ?? [];
-    const paired = pairedWith(sessions, rows);
+    const sessions = [...(report?.sessions ?? []), ...(report?.pooled ?? [])];
+    const paired = new Map([
+      ...pairedWith(report?.sessions ?? [], lane?.socket.port, rows),
+      ...pairedWith(report?.pooled ?? [], lane?.pooledPort, rows),
+    ]);
     const keyOf = ({ pid = 0, port = 0 }: Partial<RelayedSession> = {}): string => serverKey(pid, port);
     const servers = new Map(
       rows.map((row) => [
@@ -28,11 +31,19 @@ export async function listClients(
           : serverKey(Number(row['remote_pid']), Math.max(0, Number(row['local_port']))),
       ]),
     );
+    const ofSessions = new Set(
+      rows.flatMap((row) =>
+        leadsToRelay(row) && Number(row['port']) === lane?.socket.port ? [row['ptr']] : [],
+      ),
+    );
     return {
       endpoint,
       clients: clients
         .filter((row) => row['database'] !== adminDatabase && !textOf(row['state']).includes('cancel'))
-        .map((row) => clientIn(row, servers)),
+        .map((row) => ({
+          ...clientIn(row, servers),
+          ...(ofSessions.has(row['link']) && { hasSession: true }),
+        })),
       servers: [...new Set([...servers.values(), ...sessions.map(keyOf)])],
       error: '',
     };

@@ -21,7 +21,7 @@ const WAIT_WITHOUT_STANDBY = 2;
  * In the read-only endpoint, every database that points to the primary points to the healthy standbys instead.
  * @param clusterCa the path of the CA certificate that `pgcm init` creates
  */
-export function readOnlyIni({ ini, view, local = {} }: Derivation, clusterCa: string): Derived {
+export function readOnlyIni({ ini, view, local = {}, hasLane }: Derivation, clusterCa: string): Derived {
   const settings: BouncerSettings = { ...settingsOf(ini), ...local };
   // verify-full does not work with a list of hosts. The cluster's own CA issues server certificates only to database
   // hosts, so its signature is proof enough. Any other CA may have signed for other servers, too.
@@ -29,9 +29,12 @@ export function readOnlyIni({ ini, view, local = {} }: Derivation, clusterCa: st
   const verifiesName = settings['server_tls_sslmode'] === 'verify-full';
   const all = view.replicas.map(({ address }) => address);
   const hosts = verifiesName && !isCaEnough && all.length > 1 ? [oneOf(all)] : all;
+  const givesSessions = hasLane === true && settings['pool_mode'] === 'session';
   const redirect = (parameters: readonly Parameter[]): readonly Parameter[] => {
     const given = new Map(parameters);
-    given.delete('pool_mode');
+    const isPooled = givesSessions && (given.get('pool_mode') ?? 'session') !== 'session';
+    if (isPooled) given.set('pool_mode', 'transaction');
+    else given.delete('pool_mode');
     if (given.get('connect_query') === PRIMARY_ONLY) given.delete('connect_query');
     const own = unquoted(given.get('connect_query') ?? '');
     given.set('connect_query', `'${READ_ONLY}${own === '' ? '' : `; ${own}`}'`);
@@ -43,6 +46,12 @@ export function readOnlyIni({ ini, view, local = {} }: Derivation, clusterCa: st
   return {
     ini: withEntries(withEntries(ini, 'databases', redirect), 'users', withoutPoolMode),
     address: hosts[0] ?? view.host,
+    lines: {
+      hosts,
+      refusal: NO_STANDBY,
+      // As a setting of the login, it outlasts RESET ALL.
+      replaced: { query: READ_ONLY, startup: { default_transaction_read_only: 'on' } },
+    },
     defaults: {
       // PgBouncer gives each new connection the next host. By default, it would then reuse the newest connection only.
       server_round_robin: 1,
@@ -51,8 +60,8 @@ export function readOnlyIni({ ini, view, local = {} }: Derivation, clusterCa: st
       ...(verifiesName && isCaEnough ? { server_tls_sslmode: 'verify-ca' } : {}),
     },
     fixed: {
-      // Readers can move to another standby only between their transactions.
-      pool_mode: 'transaction',
+      // Without the relay, readers can move to another standby only if they have no session.
+      pool_mode: givesSessions ? 'session' : 'transaction',
       // Some drivers send RESET ALL or DISCARD ALL, which would undo connect_query.
       server_reset_query: resetOf(settings),
       server_reset_query_always: 1,

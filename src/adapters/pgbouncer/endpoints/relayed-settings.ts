@@ -38,6 +38,9 @@ export function trackedByRelay({
   return [...names, `${MARK}_${createHash('sha256').update(names.join()).digest('hex').slice(0, 8)}`];
 }
 
+/** Whether this track_extra_parameters has settings that PgBouncer can apply only through the relay. */
+export const isLongList = (list: string | undefined): boolean => list?.includes(`${MARK}_`) === true;
+
 /** The settings in [pgbouncer] that lines to the relay need. */
 export function relayedSettings(bouncer: RelayedBouncer): BouncerSettings {
   const { settings, isRecent, isAllRelayed, running } = bouncer;

@@ -1,25 +1,14 @@
-import { USUAL_POOLS } from '../../../domain/operations/spec-pools.js';
+import { sessionLimit } from '../../../domain/operations/spec-pools.js';
 import { LOGIN_RETRY_WHILE_PAUSED } from '../../../domain/routing/bouncer.js';
-import { settingsOf, withEntries, type Parameter } from './derive.js';
+import { withoutPooling } from '../pools/pool-lines.js';
+import { settingsOf, withEntries } from './derive.js';
 import type { Derivation, Derived } from './endpoint-ini.js';
-
-/**
- * Each session takes one of PostgreSQL's max_connections (100 by default). This limit keeps some for the pools, and
- * gives a clear refusal. If PostgreSQL refused instead, PgBouncer would let the client wait.
- */
-const MOST_SESSIONS = USUAL_POOLS.sessions;
 
 /** A session must never wait for another session to end. */
 const NO_LIMIT = 1_000_000;
 
-const POOLING =
-  /^(pool_mode|(min_|reserve_)?pool_size|reserve_pool|max_(db|user)_connections|server_lifetime)$/;
-
-const withoutPooling = (parameters: readonly Parameter[]): readonly Parameter[] =>
-  parameters.filter(([name]) => !POOLING.test(name));
-
 /** The session endpoint gives each client a new backend of its own, as a direct connection does. */
-export function sessionIni({ ini, view, isRecent, isRelayed }: Derivation): Derived {
+export function sessionIni({ ini, view, isRecent }: Derivation): Derived {
   // PgBouncer can apply only the settings that PostgreSQL reports to its clients. It would silently ignore others.
   const tracked = [
     settingsOf(ini)['track_extra_parameters'] ?? 'IntervalStyle',
@@ -28,8 +17,11 @@ export function sessionIni({ ini, view, isRecent, isRelayed }: Derivation): Deri
   return {
     ini: withEntries(withEntries(ini, 'databases', withoutPooling), 'users', withoutPooling),
     address: view.host,
+    // PgBouncer itself has the limit.
+    lines: { hosts: [view.host], mostSessions: NO_LIMIT },
     defaults: {
-      max_client_conn: MOST_SESSIONS,
+      // Each session takes one of PostgreSQL's max_connections. This limit keeps some for others, and gives a clear refusal.
+      max_client_conn: sessionLimit({}, settingsOf(ini)['pool_mode'] === 'session'),
       // Also lets DROP DATABASE work once the last client has left.
       server_lifetime: 0,
       server_reset_query: 'DISCARD ALL',
@@ -45,8 +37,6 @@ export function sessionIni({ ini, view, isRecent, isRelayed }: Derivation): Deri
       max_user_connections: 0,
       // Before 1.24, every RELOAD marks TLS connections for closing. So pgcm turns this on only when it wants that.
       server_fast_close: 0,
-      // The relay makes logins wait in a pause, and has a limit of its own.
-      ...(isRelayed === true && { server_connect_timeout: 0 }),
       // pgcm uses transaction pooling while it closes sessions. PgBouncer must not rename statements or reset a session then.
       ...(isRecent ? { max_prepared_statements: 0, server_reset_query_always: 0 } : {}),
     },

@@ -13,6 +13,7 @@ import { WakeUp } from '../../../util/tasks/wake-up.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { writeConfigFile } from '../../templates/replace-file.js';
 import { leadsTo } from '../ini.js';
+import { pastRelay } from '../relayed/lane-text.js';
 import { BriefRead } from './brief-read.js';
 import type { IniWriter } from './ini-writer.js';
 import type { ConfigLoader, ConfigSource } from './config-loader.js';
@@ -120,7 +121,7 @@ export class StagedFile implements Service, ConfigSource, IniWriter {
   #leftBy(text: string): readonly string[] {
     return (this.#staging.lostHosts?.() ?? []).flatMap(({ id, address }) => {
       if (this.#left.has(id)) return [];
-      const { databases, otherwise } = leadsTo(text, address);
+      const { databases, otherwise } = leadsTo(pastRelay(text), address);
       return databases.size > 0 || otherwise !== undefined ? [] : id;
     });
   }

@@ -75,5 +75,6 @@ function sessionPooled(
   const found = new Set<string>();
   for (const { name, poolMode } of databases) if ((poolMode ?? defaultMode) === 'session') found.add(name);
   for (const { database, poolMode } of pools) if (poolMode === 'session') found.add(database);
+  for (const { name, isRelayed } of databases) if (isRelayed === true) found.delete(name);
   return [...found].sort();
 }

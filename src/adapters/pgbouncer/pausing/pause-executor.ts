@@ -120,10 +120,16 @@ export class PauseExecutor {
       // out if PgBouncer hangs.
       const ms = Math.max(0, Math.min(timeout, Math.ceil(endsAt - monotonic())));
       const what = `PAUSE on ${bouncer.name}, which waits for open transactions`;
-      await this.#waits.during(
-        bouncer,
-        runWithDeadline(what, ms, on, (within) => bouncer.pause(scope, within)),
-      );
+      const end = monotonic() + ms;
+      const pause = async (): Promise<void> => {
+        await runWithDeadline(what, ms, on, (within) => bouncer.pause(scope, within));
+        if (bouncer.untilHeld === undefined) return;
+        const left = Math.max(0, Math.round(end - monotonic()));
+        await runWithDeadline(what, endsAt - monotonic(), on, async (within) =>
+          bouncer.untilHeld?.(left, within),
+        );
+      };
+      await this.#waits.during(bouncer, pause());
     });
   }
 

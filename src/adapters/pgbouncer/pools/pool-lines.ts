@@ -8,7 +8,14 @@ import {
 } from '../../../domain/operations/spec-pools.js';
 import type { Values } from '../../../domain/operations/spec.js';
 import { unlessThrown } from '../../../util/outcomes.js';
-import { linesOf, settingsOf, withSettings, type BouncerSettings } from '../endpoints/derive.js';
+import {
+  linesOf,
+  settingsOf,
+  withEntries,
+  withSettings,
+  type BouncerSettings,
+  type Parameter,
+} from '../endpoints/derive.js';
 
 /** What the spec's pools change in pgbouncer.ini. */
 
@@ -46,6 +53,36 @@ export function poolsIn(ini: string): KnownPools {
   return stored ? { ...stored, ...withValues(stored, stored.values) } : NO_POOLS;
 }
 
+const POOLING =
+  /^(pool_mode|(min_|reserve_)?pool_size|reserve_pool|max_(db|user)_connections|server_lifetime)$/;
+
+export const withoutPooling = (parameters: readonly Parameter[]): readonly Parameter[] =>
+  parameters.filter(([name]) => !POOLING.test(name));
+
+/**
+ * Applies `pool-mode`, in a PgBouncer that has the relay. The text from `withPools` has the modes of the databases.
+ * @param isSince124 an older PgBouncer cannot pool single databases beside sessions
+ */
+export function withMode(ini: string, isSince124: boolean): string {
+  const own = settingsOf(ini);
+  const mode = poolRulesOf(poolsIn(ini).values).mode ?? own['pool_mode'] ?? 'session';
+  const text =
+    mode === own['pool_mode'] ? ini : withSettings(ini, { pool_mode: mode }, 'Set with pgcm config.');
+  if (mode !== 'session') return text;
+  const lines = withEntries(text, 'databases', (parameters) => {
+    const isPooled = isSince124 && (new Map(parameters).get('pool_mode') ?? 'session') !== 'session';
+    // The general value becomes 0, which ends a session's backend with its client.
+    return isPooled
+      ? [['server_lifetime', own['server_lifetime'] ?? '3600'], ...parameters]
+      : withoutPooling(parameters);
+  });
+  // A role's values would hold in all databases. A line needs a parameter.
+  return withEntries(lines, 'users', (parameters) => [
+    ...withoutPooling(parameters),
+    ['max_user_connections', '-1'],
+  ]);
+}
+
 export function withPools(ini: string, pools: KnownPools): string {
   const { values, database, role, sizesRoles = false } = pools;
   if (Object.keys(values).length + database.length + role.length === 0) return ini;
@@ -65,7 +102,8 @@ export function withPools(ini: string, pools: KnownPools): string {
 }
 
 const parametersOf = ({ size, mode }: OwnPool = {}): string =>
-  (size === undefined ? '' : ` pool_size=${size}`) + (mode === undefined ? '' : ` pool_mode=${mode}`);
+  (size === undefined ? '' : ` pool_size=${size}`) +
+  (mode === undefined || mode === 'session' ? '' : ` pool_mode=${mode}`);
 
 /**
  * Appends parameters to the lines of these names. Of two values, PgBouncer uses the last.

@@ -1,31 +1,55 @@
-import type { ClientWay } from '../../../domain/checks/rehearsal.js';
-import type { BouncerDatabase, BouncerPool, PauseScope } from '../../../domain/routing/bouncer.js';
+import { PgcmError } from '../../../domain/errors.js';
+import type { BouncerPool, PauseScope } from '../../../domain/routing/bouncer.js';
+import type { ServerConnection, ServerConnections } from '../../../domain/routing/endpoints.js';
 import { asText, type RelayLane } from '../../../domain/routing/relay.js';
-import type { ConsoleOptions } from '../console-connection.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { formatDuration } from '../../../domain/spans.js';
+import { ConsoleClient, quoted, type ConsoleOptions, type ConsoleRow } from '../console-connection.js';
 import { PgBouncer } from '../console.js';
+import { isLongList } from '../endpoints/relayed-settings.js';
+import type { LaneFile } from './lane-file.js';
+import { changedModes, reloadWithModes } from './mode-change.js';
+
+/** A row of SHOW DATABASES, with the servers to which the relay leads. */
+function pastLane(lane: RelayLane, row: ConsoleRow): ConsoleRow {
+  if (row['host'] !== lane.socket.host) return row;
+  const detour = lane.detours.find(({ name }) => name === row['database']);
+  const servers = detour?.servers ?? lane.servers;
+  const hasSessions = Number(row['port']) === lane.socket.port;
+  return {
+    ...row,
+    host: servers.map(({ host }) => host).join(),
+    port: servers[0]?.port ?? 0,
+    database: detour?.servers[0]?.database ?? row['database'],
+    ...(hasSessions && { paused: Number(lane.isPaused), is_relayed: true }),
+  };
+}
 
 /**
  * A PgBouncer together with its lane of the relay, as one pooler. A database that leads to the relay shows the relay's
- * servers, and its clients wait in the relay. PgBouncer's own PAUSE would wait until they have disconnected.
+ * servers, and its sessions wait in the relay. PgBouncer's own PAUSE would wait until they have disconnected.
  */
 export class RelayedPgBouncer extends PgBouncer {
-  readonly lane: RelayLane | undefined;
+  /** Those of transaction pools, also behind the relay. */
+  readonly pooled: ServerConnections = {
+    servers: (signal) => this.#pooledServers(signal),
+    reconnect: (signal) => this.connections.reconnect(signal),
+  };
+  readonly #file: LaneFile | undefined;
+  readonly #admin: ConsoleClient;
   /** From a pause until the clients that it has held are served. */
   #mayHaveQueues = false;
 
-  constructor(options: ConsoleOptions, lane?: RelayLane) {
-    super(options);
-    this.lane = lane;
+  constructor(options: ConsoleOptions, file?: LaneFile) {
+    super({ ...options, ...(file && { mapDatabase: (row) => pastLane(file.lane, row) }) });
+    this.#file = file;
+    this.#admin = new ConsoleClient({ ...options, staysOpen: false });
+    if (file !== undefined) file.look = (signal) => this.#look(file, signal);
   }
 
-  override async databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]> {
-    const databases = await super.databases(signal);
-    const { lane } = this;
-    return databases.map((one) => {
-      if (lane === undefined || one.host !== lane.socket.host) return one;
-      const [host, port] = [lane.servers.map((server) => server.host).join(), lane.servers[0]?.port ?? 0];
-      return { ...one, host, port, paused: lane.isPaused, isRelayed: true };
-    });
+  /** Undefined if the file does without the relay. Its clients then never wait for one that hangs. */
+  get lane(): RelayLane | undefined {
+    return this.#file?.written?.needsRelay === false ? undefined : this.#file?.lane;
   }
 
   override async pools(signal: AbortSignal, which?: 'all'): Promise<readonly BouncerPool[]> {
@@ -35,7 +59,7 @@ export class RelayedPgBouncer extends PgBouncer {
     this.#mayHaveQueues = this.lane.isPaused || queues.length > 0;
     return pools.map((pool) => {
       const queue = queues.find(
-        ({ user, database }) => asText(user) === pool.user && asText(database) === pool.database,
+        (one) => asText(one.user) === pool.user && asText(one.database) === pool.database,
       );
       if (queue === undefined) return pool;
       const longestWait = Math.max(pool.longestWait, queue.longestWait);
@@ -43,25 +67,21 @@ export class RelayedPgBouncer extends PgBouncer {
     });
   }
 
-  override async ways(
-    primary: string,
-    usualPort: number | undefined,
-    signal: AbortSignal,
-  ): Promise<readonly ClientWay[]> {
-    const direct = await super.ways(primary, usualPort, signal);
-    const port = this.lane?.servers.find(({ host }) => host === primary)?.port;
-    if (this.lane === undefined || port === undefined) return direct;
-    const relayed = await super.ways(this.lane.socket.host, undefined, signal);
-    return [...direct, ...relayed.map((way) => ({ ...way, port }))];
-  }
-
   override async untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
     await this.#onDirect(scope, signal, (direct) => super.untilNoLogins(direct, signal));
   }
 
-  /** It does not wait for the relay's sessions: see `RelayLane.settle`. */
   override pause(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    return this.#pauseBoth(scope, signal, (direct) => super.pause(direct, signal));
+    return this.#pauseBoth(scope, signal, async (direct) => {
+      await this.#closeDirectSessions(signal);
+      await super.pause(direct, signal);
+    });
+  }
+
+  async untilHeld(limit: Milliseconds, signal: AbortSignal): Promise<void> {
+    if ((await this.lane?.settle(limit, signal)) !== false) return;
+    const text = `the relay of ${this.name}, which waits for open transactions: no end within ${formatDuration(limit)}`;
+    throw new PgcmError('timed-out', text);
   }
 
   override hold(scope: PauseScope, signal: AbortSignal): Promise<void> {
@@ -81,9 +101,73 @@ export class RelayedPgBouncer extends PgBouncer {
     return wasPaused ? 'resumed' : outcome;
   }
 
-  override async reload(signal: AbortSignal): Promise<void> {
+  override reload(signal: AbortSignal): Promise<void> {
+    return this.reloadWith(() => super.reload(signal), signal);
+  }
+
+  /** Makes the relay follow the file too, and takes care of what a RELOAD alone would get wrong. */
+  protected async reloadWith(reload: () => Promise<void>, signal: AbortSignal): Promise<void> {
+    const file = this.#file;
+    const written = file?.written;
+    if (file === undefined || written === undefined) return reload();
+    const { lane, running: assumed } = file;
     await this.lane?.apply(signal);
-    await super.reload(signal);
+    const settings = await this.#look(file, signal);
+    if (isLongList(file.running) && written.needsShortList) await this.#restart(lane, signal);
+    if (isLongList(file.running) && !isLongList(assumed) && !written.needsRelay)
+      throw new PgcmError('unavailable', `PgBouncer at ${this.name} has restarted with other settings`);
+    if (lane.name === 'session') return reload();
+    const modes = changedModes(
+      await this.databases(signal),
+      settings.get('pool_mode') ?? '',
+      written.sessions,
+    );
+    if (modes.toSessions.length + modes.toPooling.length === 0) return reload();
+    const bouncer = {
+      admin: this.#admin,
+      connections: this.connections,
+      isPaused: () => lane.isPaused,
+      reload,
+    };
+    await reloadWithModes(bouncer, modes, signal);
+  }
+
+  async #look(file: LaneFile, signal: AbortSignal): Promise<ReadonlyMap<string, string>> {
+    const settings = await this.settings(signal);
+    file.running = settings.get('track_extra_parameters') ?? '';
+    return settings;
+  }
+
+  /** Only a restart makes PgBouncer refuse the settings that it would now drop. systemd starts it again. */
+  async #restart(lane: RelayLane, signal: AbortSignal): Promise<never> {
+    const why = `PgBouncer at ${this.name} must restart before it can lead past the relay`;
+    if (lane.isUsable) throw new PgcmError('refused', `${why}, as a line of its template asks. Restart it`);
+    await this.loader.source?.untilSaved(signal);
+    await this.#admin.ask('SHUTDOWN', signal).catch(() => undefined);
+    throw new PgcmError('unavailable', `${why}, which is down`);
+  }
+
+  async #pooledServers(signal: AbortSignal): Promise<readonly ServerConnection[]> {
+    const direct = await this.connections.servers(signal);
+    if (this.#file?.written?.hasPipes !== true) return direct;
+    const relayed = (await this.lane?.report(signal))?.pooled ?? [];
+    return [
+      ...direct,
+      ...relayed.flatMap(({ pid, user, database, application }) =>
+        pid ? { pid, user: asText(user), database: asText(database), application, isLinked: true } : [],
+      ),
+    ];
+  }
+
+  /** While the relay is down, a PAUSE would wait for these until their clients leave. Only --force comes this far. */
+  async #closeDirectSessions(signal: AbortSignal): Promise<void> {
+    const sessions = this.#file?.written?.sessions;
+    if (sessions === undefined || this.lane?.isUsable !== false) return;
+    for (const { name } of await this.databases(signal)) {
+      if ((sessions.get(name) ?? sessions.get('*')) !== true) continue;
+      await this.overrides.declare('outdated-sessions', { server_fast_close: '1' }, signal);
+      await this.#admin.ask(`RECONNECT ${quoted(name)}`, signal);
+    }
   }
 
   async #pauseBoth(
@@ -95,14 +179,15 @@ export class RelayedPgBouncer extends PgBouncer {
     await Promise.all([this.lane?.pause(signal), this.#onDirect(scope, signal, pause)]);
   }
 
-  /** Runs `work` for the part of the scope that does not lead to the relay, if there is one. */
+  /** Runs `work` for the part of the scope whose clients the relay does not hold, if there is one. */
   async #onDirect(
     scope: PauseScope,
     signal: AbortSignal,
     work: (direct: PauseScope) => Promise<void>,
   ): Promise<void> {
     const databases = this.lane === undefined ? [] : await this.databases(signal);
-    if (!databases.some(({ isRelayed }) => isRelayed)) return work(scope);
+    const isAllRelayed = this.lane?.isUsable === true && this.#file?.written?.sessions.get('*') === true;
+    if (!isAllRelayed && !databases.some(({ isRelayed }) => isRelayed)) return work(scope);
     const direct = databases
       .filter(({ name, isRelayed }) => isRelayed !== true && (scope === 'all' || scope.includes(name)))
       .map(({ name }) => name);

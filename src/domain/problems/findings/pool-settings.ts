@@ -10,8 +10,20 @@ const obstacles: Readonly<Record<PoolObstacle, readonly [string, string]>> = {
     'let its role read /pgcm/cluster/spec, and restart it; or edit the templates instead',
   ],
   'role-sizes': [
-    "PgBouncer is older than 1.24, and cannot size a role's pool",
-    'upgrade it, or set the size for the database instead',
+    "PgBouncer is older than 1.24, and can neither size a role's pool, nor pool one database beside sessions",
+    'upgrade it, or set the size for the database, or the mode for all',
+  ],
+  'no-modes': [
+    "PgBouncer's template decides the mode, because the host was set up by hand, or its pgcm is too old",
+    'upgrade pgcm there, or connect these clients to port 6433',
+  ],
+  'pools-all': [
+    'all databases are pooled, and a switchover could not pause the others beside one with sessions',
+    'set pool-mode=session, with database.NAME.pool-mode=transaction for those that stay pooled; or connect to port 6433',
+  ],
+  'role-pools': [
+    "clients get sessions, so a role's pool settings have no effect",
+    'set them for a database with pool-mode=transaction instead, or unset them',
   ],
   tls: [
     "PgBouncer's template names no certificate for clients",

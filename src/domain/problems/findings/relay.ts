@@ -61,6 +61,10 @@ export const ofRelay = findings({
     ],
   },
   'old-relay': {
+    'bouncer-awaits-restart': (v: { proxies: Names; units: Names }) => [
+      `until it restarts, PgBouncer on ${some(v.proxies)} refuses most settings of a connection string, such as search_path`,
+      `if its clients may reconnect once, run there: systemctl restart ${v.units.join(' ')}`,
+    ],
     'relay-runs-old-code': (v: { proxies: Names }) => [
       `the relay on ${some(v.proxies)} runs the code from before an update, until it has no session`,
       'if its clients may reconnect once, run there: systemctl restart pgcm-relay',

@@ -1,5 +1,5 @@
 import { MOST_DATABASES } from '../../../../domain/routing/pool-state.js';
-import { count, list, object, sparse, text } from '../json-record.js';
+import { count, flag, list, object, sparse, text } from '../json-record.js';
 
 /** What a proxy's record says about its pools. */
 export const poolFields = {
@@ -19,6 +19,7 @@ export const poolFields = {
       20,
       "The result of PgBouncer's template, without the host's own addresses and files.",
     ),
+    has_modes: flag('True if the host can give sessions on every port. Otherwise absent.').optional(),
   })
     .optional()
     .meta({ description: 'The settings of the pools. Absent in 0.6.0.' }),

@@ -6,6 +6,16 @@ export const relayState = sparse({
   error: text(500, 'Why PgBouncer leads to PostgreSQL directly. Empty if it does not.'),
   is_old: flag('True while it runs another build than the proxy. Otherwise absent.').optional(),
   is_saturated: flag('True while it uses 90% of a processor. Otherwise absent.').optional(),
+  full: list(
+    object({ endpoint: text(64, '`pooled` or `read-only`.'), limit: count('Its `host-sessions`.') }),
+    8,
+    'The endpoints that refuse further sessions. Absent if there are none.',
+  ).optional(),
+  await_restart: list(
+    text(64, 'an endpoint'),
+    8,
+    'Those whose PgBouncer must restart before it takes the settings of a connection string. Absent if there are none.',
+  ).optional(),
   move: object({
     request: id('The id of the switchover.'),
     carried: count('The sessions that it has carried.'),

@@ -86,7 +86,8 @@ const ISOLATION = 'SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL SE
 const IN_SESSIONS: Readonly<Record<ParityDifference, readonly Script[]>> = {
   set: [
     steps("SET work_mem = '7MB'", 'SHOW work_mem'),
-    steps('SET search_path = pg_catalog', 'SELECT current_schema()'),
+    // With PostgreSQL 18 and PgBouncer 1.26, the schema alone would stay.
+    steps('SET search_path = pg_catalog; SET lock_timeout = 9', 'SELECT current_schema(); SHOW lock_timeout'),
     steps(ISOLATION, 'SHOW transaction_isolation'),
     steps("SELECT set_config('app.tenant', '7', false)", 'SHOW app.tenant'),
   ],

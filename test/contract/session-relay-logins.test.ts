@@ -306,6 +306,14 @@ describe('the settings of a connection string', () => {
         }
       }));
 
+  it('are refused, with the short list, on a line that leads to PostgreSQL', async () => {
+    const settings = iniLines(relayedSettings({ ...short, isRecent: true }));
+    await withBouncer({ settings, line: `host=127.0.0.1 port=${site.postgres.port}` }, async (bouncer) => {
+      assert.equal(await ask('SHOW TimeZone', { TimeZone: 'Japan' }, bouncer), 'Japan');
+      assert.match((await ask('SELECT 1', { work_mem: '6MB' }, bouncer)) ?? '', /^08P01 .*work_mem/);
+    });
+  });
+
   it('show which pool has an outdated welcome', async () => {
     const pool = await newPool();
     const isStale = async (): Promise<boolean> => {

@@ -45,7 +45,8 @@ export function relayedSettings(bouncer: RelayedBouncer): BouncerSettings {
     // A connection to the relay serves one client. PgBouncer then closes it without a reset.
     server_lifetime: 0,
     // The relay makes logins wait, and has its own limit for a server that does not answer.
-    server_connect_timeout: 0,
+    // With 0, PgBouncer would give up each connection over TCP at once.
+    server_connect_timeout: 3_600,
     server_login_retry: 0,
     min_pool_size: 0,
   };

@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describeError } from './domain/errors.js';
-import { RELAY_SOCKETS } from './domain/routing/relay.js';
+import { RELAY_SOCKETS } from './domain/relay/lanes.js';
 import { RelayProcess, type LastingOrders } from './relay/relay-process.js';
 import { writeDurably } from './util/files/durable-write.js';
 import { buildId } from './util/version.js';

@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Bouncer, PauseScope } from '../domain/routing/bouncer.js';
 import type { ShutOut } from '../domain/routing/client-names.js';
 import type { EndpointState } from '../domain/routing/endpoints.js';
-import type { RelayState } from '../domain/routing/relay.js';
+import type { RelayState } from '../domain/relay/lanes.js';
 import type { HoldState } from '../domain/routing/hold.js';
 import type { Registration } from '../domain/stores.js';
 import type { ProxyHold, ProxyPause, ProxyState, ProxyWaits } from '../domain/cluster/switchover.js';

@@ -1,5 +1,5 @@
 import { createSecureContext } from 'node:tls';
-import type { LaneOrders, LaneState } from '../domain/routing/relay-control.js';
+import type { LaneOrders, LaneState } from '../domain/relay/control.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { RelayOrders } from './orders.js';
 import { SessionRelay } from './relay.js';

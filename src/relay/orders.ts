@@ -1,5 +1,5 @@
 import type { SetKeepAliveOptions } from 'node:net';
-import type { LaneDetour } from '../domain/routing/relay.js';
+import type { LaneDetour } from '../domain/relay/lanes.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { ObstacleReason } from './obstacle.js';
 import type { RelayTarget, RelayTls } from './wire/connect.js';

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import { LOGIN_TIMEOUT } from './carrier.js';
+import { settingsIn } from './login/placeholders.js';
 import { unreachable } from './login/refusal.js';
 import type { RelayOrders, RelaySessionSummary } from './orders.js';
 import { Backend, type BackendOwner } from './wire/backend.js';
@@ -10,7 +11,9 @@ import { FirstLogin } from './wire/login.js';
 /** The same on every connection, so PgBouncer sends a SET only for a client that has a value of its own. */
 const UNSET = 'unset:pooled000000';
 
-const reportOf = (names: Iterable<string>): Buffer =>
+const QUERY = 0x51;
+
+const unset = (names: Iterable<string>): Buffer =>
   Buffer.concat(Array.from(names, (name) => frame('S', name, UNSET)));
 
 /**
@@ -24,7 +27,7 @@ export class PooledPipe implements BackendOwner {
   readonly #login: FirstLogin;
   readonly #orders: RelayOrders;
   readonly #reset: Buffer;
-  /** What PgBouncer has set since the last reset. Since 1.26, it would believe that these still hold. */
+  /** What PgBouncer has set since the last reset. It must learn that these no longer hold. */
   readonly #set = new Set<string>();
   #backend: Backend | undefined;
 
@@ -91,23 +94,38 @@ export class PooledPipe implements BackendOwner {
     socket.setKeepAlive({ enable: true, ...keepAlive }).on('drain', () => client.resume());
     client.on('drain', () => socket.resume()).on('close', () => backend.close());
     client.on('data', (chunk: Buffer) => {
-      this.#notice(chunk);
-      if (!socket.write(chunk)) client.pause();
+      if (!socket.write(this.#follow(chunk))) client.pause();
     });
     // PostgreSQL's own report follows, and wins. For the order of the names, see `Placeholders.report`.
-    client.write(reportOf(tracked.toSorted((one, other) => other.length - one.length)));
+    client.write(unset(tracked.toSorted((one, other) => other.length - one.length)));
     socket.write(startupFor(server, this.#login.startupWith([])));
   }
 
-  /** PgBouncer sends its SET and its reset to an idle server, so each begins a chunk. */
-  #notice(chunk: Buffer): void {
-    if (chunk.toString('latin1', 5, 9) === 'SET ') {
-      for (const [, name = ''] of chunk.toString('latin1').matchAll(/SET ([^\s=]+)=/g))
-        if (this.#orders.tracked?.includes(name) === true && this.#backend?.parameters.has(name) === false)
-          this.#set.add(name);
-    } else if (this.#set.size > 0 && chunk.equals(this.#reset)) {
-      this.#client.write(reportOf(this.#set));
+  /**
+   * Reports what PgBouncer's SET and its reset do. It sends both to an idle server, so each is a chunk of its own.
+   * @returns what PostgreSQL gets
+   */
+  #follow(chunk: Buffer): Buffer {
+    if (this.#set.size > 0 && chunk.equals(this.#reset)) {
+      this.#client.write(unset(this.#set));
       this.#set.clear();
     }
+    if (
+      chunk[0] !== QUERY ||
+      chunk.toString('latin1', 5, 9) !== 'SET ' ||
+      this.#backend?.isBetweenMessages !== true
+    )
+      return chunk;
+    const sql = chunk.toString('latin1', 5, chunk.length - 1);
+    const settings = chunk.readInt32BE(1) === chunk.length - 1 ? settingsIn(sql) : undefined;
+    if (settings === undefined) return chunk;
+    for (const [name, value = UNSET] of settings) {
+      if (this.#orders.tracked?.includes(name) !== true || this.#backend?.parameters.has(name) === true)
+        continue;
+      this.#set.add(name);
+      this.#client.write(frame('S', name, value));
+    }
+    // Without a reset, PgBouncer takes an earlier client's value back like this.
+    return frame('Q', sql.replaceAll(new RegExp(`SET ([^\\s=]+)='?${UNSET}'?;`, 'g'), 'RESET $1;'));
   }
 }

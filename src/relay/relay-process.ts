@@ -3,7 +3,7 @@ import { createServer, type ListenOptions, type Socket } from 'node:net';
 import { cpuUsage } from 'node:process';
 import { createInterface } from 'node:readline';
 import { describeError } from '../domain/errors.js';
-import type { LaneOrders, RelayCalls, RelayReply, RelayRequest } from '../domain/routing/relay-control.js';
+import type { LaneOrders, RelayCalls, RelayReply, RelayRequest } from '../domain/relay/control.js';
 import {
   CONTROL_SOCKET,
   LANE_PORTS,
@@ -11,7 +11,7 @@ import {
   laneSocket,
   POOLED_OFFSET,
   type LaneName,
-} from '../domain/routing/relay.js';
+} from '../domain/relay/lanes.js';
 import type { Milliseconds } from '../domain/time.js';
 import { OrderedLane } from './lane.js';
 

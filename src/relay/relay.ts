@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer, type ListenOptions, type Socket } from 'node:net';
 import { setImmediate, setTimeout as delay } from 'node:timers/promises';
 import { groupsOf } from '../domain/groups.js';
-import { asText, type LaneQueue } from '../domain/routing/relay.js';
+import { asText, type LaneQueue } from '../domain/relay/lanes.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/time/clock.js';
 import { LOGIN_TIMEOUT } from './carrier.js';

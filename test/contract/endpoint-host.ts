@@ -16,6 +16,7 @@ import type { PublishedTopology } from '../../src/domain/cluster/published-topol
 import type { PauseRequest, ProxyState } from '../../src/domain/cluster/switchover.js';
 import { BouncerAbilities } from '../../src/adapters/pgbouncer/abilities.js';
 import { PgBouncerIni } from '../../src/adapters/pgbouncer/pgbouncer-ini.js';
+import { RelayedPgBouncer } from '../../src/adapters/pgbouncer/relayed/relayed-bouncer.js';
 import { SiteCopy } from '../../src/adapters/pgbouncer/loading/site-copy.js';
 import { proxyDaemon } from '../../src/daemons/proxy/daemon.js';
 import { runServices } from '../../src/util/tasks/service-group.js';
@@ -199,7 +200,7 @@ export class EndpointHost {
       waitingClients,
       siteCopy,
       bouncers: [bouncer],
-      connections: [bouncer.connections],
+      connections: [bouncer instanceof RelayedPgBouncer ? bouncer.pooled : bouncer.connections],
       endpoints,
       relay,
       pools: poolFeed({

@@ -118,6 +118,9 @@ describe('the session endpoint with the relay', () => {
   it('leads to the primary directly while the relay is down, says so, and returns to it', async () => {
     host.stopRelay();
     await eventually(() => !isRelayed() && Boolean(host.state?.relay?.error));
+    // The proxy has shut it down, and systemd would start it.
+    await eventually(() => host.processes.get('session')?.running === false);
+    await host.startEndpoint('session');
     assert.equal(await whereIs(await session()), OLD);
     await host.startRelay();
     await eventually(() => isRelayed() && host.state?.relay?.error === '');

@@ -73,7 +73,7 @@ export const subjects: readonly Subject[] = [
       'pgbouncer-(?!backport).*|client-rules|console-users|password-change|pool-(limit|settings)|route-probe|relayed-.*|endpoint-parity|session-.*|template-defaults',
     ],
     src(
-      'proxy/ relay adapters/relay/ daemons/proxy/ domain/routing/ adapters/pgbouncer/ adapters/templates/ member/act/reader-drain',
+      'proxy/ relay adapters/relay/ domain/relay/ daemons/proxy/ domain/routing/ adapters/pgbouncer/ adapters/templates/ member/act/reader-drain',
     ),
     src(
       'member/publish/ setup/programs/bouncer setup/programs/endpoints setup/programs/listen cli/setup/listen',

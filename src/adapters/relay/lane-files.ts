@@ -1,7 +1,7 @@
 import { stat } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
-import type { LaneOrders } from '../../domain/routing/relay-control.js';
-import type { LaneRoute } from '../../domain/routing/relay.js';
+import type { LaneOrders } from '../../domain/relay/control.js';
+import type { LaneRoute } from '../../domain/relay/lanes.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 

@@ -1,5 +1,5 @@
 import { describeError } from '../../domain/errors.js';
-import type { LaneOrders, LaneState } from '../../domain/routing/relay-control.js';
+import type { LaneOrders, LaneState } from '../../domain/relay/control.js';
 import {
   LANE_PORTS,
   POOLED_OFFSET,
@@ -10,7 +10,7 @@ import {
   type LaneRoute,
   type LaneServer,
   type RelayLane,
-} from '../../domain/routing/relay.js';
+} from '../../domain/relay/lanes.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { Latest } from '../../util/tasks/latest.js';
 import { keepAliveOf, namesOfFiles, readLaneFiles, versionOfFiles } from './lane-files.js';

@@ -4,7 +4,7 @@ import { ofProxy, unprefixed } from '../../domain/problems/findings/phrases.js';
 import { ofRelay } from '../../domain/problems/findings/relay.js';
 import { foreign } from '../../domain/problems/problem.js';
 import { groupsOf } from '../../domain/groups.js';
-import { laneNames, type SessionTally } from '../../domain/routing/relay.js';
+import { laneNames, type SessionTally } from '../../domain/relay/lanes.js';
 import { proxiesOf, type Facts } from '../observe.js';
 import { carriedPids, sessionPids } from './endpoints.js';
 

@@ -13,7 +13,10 @@ import type { Opened } from './request.js';
 
 const ANSWER_LIMIT: Milliseconds = 10_000;
 
-export function poolSources(config: ObserverConfig, { etcd, known }: Opened): PoolSources {
+export function poolSources(
+  config: ObserverConfig,
+  { etcd, known }: Pick<Opened, 'etcd' | 'known'>,
+): PoolSources {
   const proxies = proxyRegistry(etcd, config, silentLog);
   const primary = known.reports.find(({ primaryOf }) => primaryOf > 0)?.name;
   const primaryApi = async (): Promise<NodeApi> => {

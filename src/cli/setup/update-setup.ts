@@ -20,6 +20,7 @@ import type { Command } from '../context.js';
 import { asThisProxy, describeRefused } from '../roles/own-role.js';
 import { resetEffects } from '../status/session-clients.js';
 import { columns } from '../text/format.js';
+import { ACCEPT_POOLING, whyStayPooled } from './move-to-sessions.js';
 import { howToConnect, requireRoot, showPlan } from './setup.js';
 
 export const run: Command<'update-setup'> = async (context) => {
@@ -35,7 +36,7 @@ export const run: Command<'update-setup'> = async (context) => {
     if (!config['dry-run']) stdout.write(`${notes.join('')}${hostname()} is a witness, and is up to date.\n`);
     return 0;
   }
-  const files = await planUpdate(system, signal);
+  const files = await planUpdate(system, whyStayPooled, signal);
   const askPrimary = async (): ReturnType<typeof rulesOfPrimary> => {
     const own = await openEtcd(files.options, silentLog);
     return rulesOfPrimary(own, files.options, signal).finally(() => own.close());
@@ -49,7 +50,10 @@ export const run: Command<'update-setup'> = async (context) => {
   const { plan, obstacle = role.obstacle } = closing;
   const steps = [...(await updateSteps({ plan, closing, system, note, signal })), ...role.steps, ...ofEtcd];
   const reset = await resetEffects(plan.template, signal);
-  const losses = describeLosses(closing) + describeRefused(role);
+  const losses =
+    describeLosses(closing) +
+    describeRefused(role) +
+    (files.template.staysPooled === true ? ACCEPT_POOLING : '');
   stdout.write([plan.template, plan.config].map(describe).join('') + reset.text + losses);
   if (isUnset && plan.host !== 'app') stdout.write(`${await describeSilence(hostname(), signal)}\n`);
   const stillOpen =

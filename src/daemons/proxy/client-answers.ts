@@ -15,7 +15,7 @@ import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { ClientsRequest } from '../../domain/observation/clients.js';
-import { tallyOf, type RelayLane, type SessionTally } from '../../domain/routing/relay.js';
+import { tallyOf, type RelayLane, type SessionTally } from '../../domain/relay/lanes.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';

@@ -6,7 +6,7 @@ import { LinkedLane } from '../../adapters/relay/linked-lane.js';
 import { RelayLink, type RelayLinkOptions } from '../../adapters/relay/relay-link.js';
 import type { ConfigOf } from '../../config/options.js';
 import { pgbouncerSockets } from '../../config/relations.js';
-import { laneNames, type LaneName } from '../../domain/routing/relay.js';
+import { laneNames, type LaneName } from '../../domain/relay/lanes.js';
 import type { RelayParts } from '../../proxy/relay/relay-watch.js';
 import { exec } from '../../util/exec.js';
 import { platform } from '../../util/this-platform.js';

@@ -1,7 +1,7 @@
 import type { ShutOut } from '../routing/client-names.js';
 import type { EndpointState, ProxyBackends } from '../routing/endpoints.js';
 import type { BouncerInspection } from '../checks/inspection.js';
-import type { RelayState } from '../routing/relay.js';
+import type { RelayState } from '../relay/lanes.js';
 import type { Revision } from '../routing/route.js';
 import type { PooledTool } from '../routing/session-use.js';
 import type { Milliseconds } from '../time.js';

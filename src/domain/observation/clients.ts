@@ -1,4 +1,4 @@
-import type { SessionTally } from '../routing/relay.js';
+import type { SessionTally } from '../relay/lanes.js';
 import type { Milliseconds } from '../time.js';
 
 /** A connection of a client, to PgBouncer or to PostgreSQL itself. */

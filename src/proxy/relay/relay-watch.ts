@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
-import { tallyOf, type LaneName, type RelayLane, type RelayState } from '../../domain/routing/relay.js';
+import { tallyOf, type LaneName, type RelayLane, type RelayState } from '../../domain/relay/lanes.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { Chore } from '../../util/tasks/chores.js';
 import { Latest } from '../../util/tasks/latest.js';

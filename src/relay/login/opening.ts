@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { describeError } from '../../domain/errors.js';
-import { CONNECT_QUERY_MARK } from '../../domain/routing/connect-query.js';
+import { CONNECT_QUERY_MARK } from '../../domain/relay/connect-query.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';

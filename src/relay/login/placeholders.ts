@@ -96,3 +96,10 @@ function entryOf(groups: Record<string, string | undefined>): [name: string, val
   if (name === undefined) return [reset, undefined];
   return [name, value.replace(escaped === 'E' ? /(['\\])\1/g : /(')'/g, '$1')];
 }
+
+/** The settings of a query that has exactly the form of PgBouncer's SET. A RESET has no value. */
+export function settingsIn(sql: string): ReadonlyMap<string, string | undefined> | undefined {
+  const statements = [...sql.matchAll(STATEMENT)];
+  const isWhole = statements.reduce((sum, [text]) => sum + text.length, 0) === sql.length;
+  return isWhole ? new Map(statements.map(({ groups = {} }) => entryOf(groups))) : undefined;
+}

@@ -74,7 +74,7 @@ export async function connectTo(server: RelayTarget, tls: RelayTls, signal: Abor
 export function startupFor({ database }: RelayTarget, startup: Buffer): Buffer {
   if (database === undefined) return startup;
   const name = Buffer.from(database).toString('latin1');
-  const words = stringsIn(startup.subarray(8, -1));
+  const words = stringsIn(startup.subarray(8, -2));
   const changed = words.map((word, at) => (at % 2 === 1 && words[at - 1] === 'database' ? name : word));
   return frame('', startup.subarray(4, 8), ...changed, '');
 }

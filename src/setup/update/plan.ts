@@ -5,6 +5,7 @@ import { readTomlFile } from '../../config/files.js';
 import { loadConfig } from '../../config/load.js';
 import type { Config } from '../../config/options.js';
 import { PgcmError } from '../../domain/errors.js';
+import { settingsOf } from '../../adapters/pgbouncer/endpoints/derive.js';
 import { PgBouncerIni } from '../../adapters/pgbouncer/pgbouncer-ini.js';
 import { encodeExactly } from '../../util/files/editable-text.js';
 import { removeTree } from '../../util/files/folders.js';
@@ -27,14 +28,22 @@ export interface UpdatePlan {
   readonly host: 'database' | 'app';
   /** The options of `pgcm proxy` before the update. */
   readonly options: Config;
-  readonly template: FileUpdate;
+  /** `staysPooled`: it would give sessions, if the clients allowed that. */
+  readonly template: FileUpdate & { readonly staysPooled?: boolean };
   readonly config: FileUpdate;
   /** The extra endpoints that are on. */
   readonly endpoints: readonly LocalEndpoint[];
 }
 
+/** Says why the clients of this host cannot be given sessions. */
+export type PoolingCheck = (options: Config, signal: AbortSignal) => Promise<string | undefined>;
+
 /** Changes nothing. @throws PgcmError if the files of this host cannot be updated */
-export async function planUpdate(system: System, signal: AbortSignal): Promise<UpdatePlan> {
+export async function planUpdate(
+  system: System,
+  whyStayPooled: PoolingCheck,
+  signal: AbortSignal,
+): Promise<UpdatePlan> {
   for (const path of [places.config, places.bouncerPassword]) {
     if ((await system.read(path)) !== undefined) continue;
     const why = `${path} is missing, so neither pgcm init nor pgcm join has set up ${hostname()}`;
@@ -46,7 +55,7 @@ export async function planUpdate(system: System, signal: AbortSignal): Promise<U
   const flags = new Map([['config-file', [places.config]]] as const);
   const { config: options } = await loadConfig({ command: 'proxy', flags, env: {}, problems: [], signal });
   const host = options['postgres-data-dir'] === '' ? 'app' : 'database';
-  const template = await planTemplate(system, host, options, signal);
+  const template = await planTemplate(system, host, options, whyStayPooled, signal);
   return { host, options, template, ...(await planConfig(signal)) };
 }
 
@@ -54,8 +63,9 @@ async function planTemplate(
   system: System,
   host: UpdatePlan['host'],
   options: Config,
+  whyStayPooled: PoolingCheck,
   signal: AbortSignal,
-): Promise<FileUpdate> {
+): Promise<UpdatePlan['template']> {
   const file = await readSiteFile(options['pgbouncer-config-template-file']);
   const how = { configFile: options['pgbouncer-config-file'], timeout: 5_000, readers: [] };
   const check = (templateFile: string): Promise<unknown> =>
@@ -72,9 +82,16 @@ async function planTemplate(
   const included = await includedBy(system, own);
   const undone = whyNoReset([own, ...included.values()]);
   const pinned = new Map(undone === undefined ? [] : RESET_SETTINGS.map((name) => [name, undone]));
-  const merged = mergeTemplate({ own, released, wanted, included, pinned });
+  const merge = (): Merged => mergeTemplate({ own, released, wanted, included, pinned });
+  const modeIn = (text: string): string | undefined => settingsOf(text)['pool_mode'];
+  const isMoving = modeIn(merge().text) !== modeIn(own);
+  const why =
+    isMoving &&
+    (included.size > 0 ? 'the relay cannot follow an %include' : await whyStayPooled(options, signal));
+  if (why) pinned.set('pool_mode', why);
+  const merged = merge();
   await inTemporaryFile(merged.text, check);
-  return { ...merged, file };
+  return { ...merged, file, staysPooled: Boolean(why) };
 }
 
 /** Reads the files that a template includes, directly or not, with the rights of PgBouncer. */

@@ -1,6 +1,6 @@
 import { describeError } from '../../../domain/errors.js';
 import { serverKey, type PooledClient, type EndpointClients } from '../../../domain/observation/clients.js';
-import type { RelayedSession, RelayLane } from '../../../domain/routing/relay.js';
+import type { RelayedSession, RelayLane } from '../../../domain/relay/lanes.js';
 import type { ConsoleClient, ConsoleRow } from '../console-connection.js';
 import { leadsToRelay, pairedWith } from '../relayed/relayed-servers.js';
 

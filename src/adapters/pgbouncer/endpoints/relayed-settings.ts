@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { CONNECT_QUERY_MARK } from '../../../domain/routing/connect-query.js';
+import { CONNECT_QUERY_MARK } from '../../../domain/relay/connect-query.js';
 import type { BouncerSettings, Parameter } from './derive.js';
 import { PRIMARY_ONLY } from './primary-only.js';
 import { STARTUP_SETTINGS } from './startup-settings.js';

@@ -1,4 +1,4 @@
-import type { RelayLane } from '../../../domain/routing/relay.js';
+import type { RelayLane } from '../../../domain/relay/lanes.js';
 import type { RouteView } from '../../../domain/routing/route-view.js';
 import { untilChanged } from '../../../util/tasks/remembered.js';
 import type { BouncerAbilities } from '../abilities.js';

@@ -1,8 +1,8 @@
 import { z } from 'zod';
 import type { Detour } from '../../../domain/operations/import.js';
 import { poolRulesOf, sessionLimit } from '../../../domain/operations/spec-pools.js';
-import type { LaneDetour, LaneRoute, LaneServer } from '../../../domain/routing/relay.js';
-import { POOLED_OFFSET } from '../../../domain/routing/relay.js';
+import type { LaneDetour, LaneRoute, LaneServer } from '../../../domain/relay/lanes.js';
+import { POOLED_OFFSET } from '../../../domain/relay/lanes.js';
 import { unlessThrown } from '../../../util/outcomes.js';
 import { settingsOf, withEntries, withSettings, type Parameter } from '../endpoints/derive.js';
 import { isLongList, relayedEntry, relayedSettings, trackedByRelay } from '../endpoints/relayed-settings.js';

@@ -1,7 +1,7 @@
 import { PgcmError } from '../../../domain/errors.js';
 import type { BouncerPool, PauseScope } from '../../../domain/routing/bouncer.js';
 import type { ServerConnection, ServerConnections } from '../../../domain/routing/endpoints.js';
-import { asText, type RelayLane } from '../../../domain/routing/relay.js';
+import { asText, type RelayLane } from '../../../domain/relay/lanes.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { formatDuration } from '../../../domain/spans.js';
 import { ConsoleClient, quoted, type ConsoleOptions, type ConsoleRow } from '../console-connection.js';

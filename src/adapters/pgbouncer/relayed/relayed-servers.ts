@@ -1,4 +1,4 @@
-import { asText, LANE_PORTS, POOLED_OFFSET, type RelayedSession } from '../../../domain/routing/relay.js';
+import { asText, LANE_PORTS, POOLED_OFFSET, type RelayedSession } from '../../../domain/relay/lanes.js';
 import type { ConsoleRow } from '../console-connection.js';
 
 const PORTS: readonly number[] = Object.values(LANE_PORTS).flatMap((port) => [port, port + POOLED_OFFSET]);

@@ -1,4 +1,4 @@
-import type { ClosedSessions } from '../../routing/relay.js';
+import type { ClosedSessions } from '../../relay/lanes.js';
 import { findings } from '../catalogue.js';
 import type { ForeignText } from '../problem.js';
 import { countSessions } from './endpoints.js';

@@ -1,4 +1,4 @@
-import { MOST_CLOSED_GROUPS } from '../../../../domain/routing/relay.js';
+import { MOST_CLOSED_GROUPS } from '../../../../domain/relay/lanes.js';
 import { count, flag, id, list, object, sparse, text } from '../json-record.js';
 
 /** What a proxy's record says about its relay. */

@@ -1,5 +1,5 @@
 import type { Milliseconds } from '../time.js';
-import type { LaneName, LaneQueue, LaneReport, LaneRoute, LaneServer } from './relay.js';
+import type { LaneName, LaneQueue, LaneReport, LaneRoute, LaneServer } from './lanes.js';
 
 /**
  * The lines of JSON between `pgcm proxy` and the relay. An update does not restart the relay, so a later release may only

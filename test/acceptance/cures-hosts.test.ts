@@ -21,6 +21,11 @@ journey.step(
   cures('node-proxy-vanished', faults.proxyStopped),
 );
 journey.step('advice for a PgBouncer that is stopped', cures('proxy-bouncer-gone', faults.bouncerStopped));
+journey.step('advice for a relay that is stopped', cures('relay-fails', faults.relayStopped));
+journey.step(
+  'advice for the PgBouncers afterwards',
+  cures('bouncer-awaits-restart', faults.afterRelayStopped),
+);
 journey.step(
   'advice for a switchover on an application host',
   cures('run-on-application-host', faults.moveFromAppHost),

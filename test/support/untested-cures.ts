@@ -27,6 +27,8 @@ export const untestedCures: Readonly<Record<string, readonly string[]>> = {
     postgres-runs-again postgres-stays-down primary-in-recovery primary-just-lost primary-sorts-otherwise
     primary-unseen primary-without-api proxy-hold-over proxy-holds-clients proxy-pause-failed
     proxy-record-unread proxy-route-failed proxy-route-outdated proxy-without-route query-wait-below-pause
+    relay-not-set-up relay-uses-processor session-closed session-would-close sessions-carried
+    switchover-carries-sessions switchover-holds-sessions
     record-needs-upgrade rehearsal-unanswered replication-login-fails rewound-member-in-doubt
     route-cannot-change route-misses-primary
     route-missing route-stays-unsaved sender-stale several-writers shutdown-cut shutdown-cut-by-slow-disk
@@ -57,6 +59,7 @@ export const untestedCures: Readonly<Record<string, readonly string[]>> = {
   'it needs Patroni': codes(`
     move-unfinished patroni-paused patroni-pending-restart patroni-switchover-scheduled`),
   'it needs two versions of a program': codes(`
+    relay-runs-old-code
     expiry-held-by-upgrade reserve-stopped upgrade-awaits-finish version-has-bug version-has-rare-bug`),
   'it takes an hour or more to appear': codes(`
     backup-overdue expiry-hold-forgotten first-backup-overdue first-verification-overdue verification-overdue`),

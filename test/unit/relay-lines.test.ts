@@ -22,7 +22,10 @@ const textOf = (lines: string, mode = 'session', changes: Partial<LaneSituation>
 
 const waysIn = (ini: string): Record<string, string> =>
   Object.fromEntries(
-    databaseEntries(ini).map(([name, line]) => [name, `${connectionValue(line, 'host')} ${connectionValue(line, 'port')}`]),
+    databaseEntries(ini).map(([name, line]) => [
+      name,
+      `${connectionValue(line, 'host')} ${connectionValue(line, 'port')}`,
+    ]),
   );
 const listIn = (ini: string): string | undefined => settingsOf(ini)['track_extra_parameters'];
 
@@ -33,7 +36,10 @@ describe('the file of a PgBouncer with a relay', () => {
     const all = textOf(pooled).text;
     assert.deepEqual(waysIn(all), { '*': '/run/relay 6432', shop: '/run/relay 7432' });
     assert.ok(isLongList(listIn(all)));
-    for (const one of [textOf(`${pooled}\nlocal = host=/tmp`), textOf(pooled, 'session', { isUsable: false })]) {
+    for (const one of [
+      textOf(`${pooled}\nlocal = host=/tmp`),
+      textOf(pooled, 'session', { isUsable: false }),
+    ]) {
       assert.deepEqual([isLongList(listIn(one.text)), one.needsShortList], [false, true]);
       assert.equal(waysIn(one.text)['shop'], '10.0.0.1 5433');
     }
@@ -51,7 +57,9 @@ describe('the file of a PgBouncer with a relay', () => {
     const { text, route } = textOf("shop = host='10.9.9.9' port='5432' dbname='postgres'", 'session', {
       source: { ...source, databases: ['shop'], sourceNames: ['postgres'] },
     });
-    assert.deepEqual(route.detours, [{ name: 'shop', servers: [{ host: '10.9.9.9', port: 5432, database: 'postgres' }] }]);
+    assert.deepEqual(route.detours, [
+      { name: 'shop', servers: [{ host: '10.9.9.9', port: 5432, database: 'postgres' }] },
+    ]);
     assert.equal(connectionValue(new Map(databaseEntries(text)).get('shop') ?? '', 'dbname'), 'shop');
   });
 
@@ -74,7 +82,11 @@ describe('the choice of the mode', () => {
 
   for (const [values, host, obstacle] of [
     [{ 'database.shop.pool-mode': 'transaction' }, setup('session'), undefined],
-    [{ 'database.shop.pool-mode': 'transaction' }, { ...setup('session'), lacks: ['role-sizes'] }, 'role-sizes'],
+    [
+      { 'database.shop.pool-mode': 'transaction' },
+      { ...setup('session'), lacks: ['role-sizes'] },
+      'role-sizes',
+    ],
     [{ 'database.shop.pool-mode': 'session' }, setup('transaction'), 'pools-all'],
     [{ 'pool-mode': 'session' }, setup('transaction'), undefined],
     [{ 'pool-mode': 'session' }, setup('transaction', false), 'no-modes'],
@@ -86,7 +98,10 @@ describe('the choice of the mode', () => {
 
   it('notices pooling that comes from a removed setting', () => {
     const change = { before: { pools: { 'pool-mode': 'session' } }, after: {} };
-    assert.deepEqual(modeChanges(change, [{ pools: setup('transaction') }]), { toPooling: ['*'], toSessions: [] });
+    assert.deepEqual(modeChanges(change, [{ pools: setup('transaction') }]), {
+      toPooling: ['*'],
+      toSessions: [],
+    });
     assert.deepEqual(modeChanges(change, [{ pools: setup('session') }]), { toPooling: [], toSessions: [] });
   });
 

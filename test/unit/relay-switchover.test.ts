@@ -44,10 +44,16 @@ describe('a switchover with sessions in a relay', () => {
       const cluster = new FakeCluster();
       const context = cluster.context();
       const move = { request: isOwn ? context.holder.id : 'earlier', carried: 5, closed: 2, groups: [group] };
-      await change(cluster, { backends: { pooled: [], sessions: [], carried: [12] }, relay: { error: '', move } });
+      await change(cluster, {
+        backends: { pooled: [], sessions: [], carried: [12] },
+        relay: { error: '', move },
+      });
       const findings = (await run(cluster, context)).findings.filter(({ kind }) => kind === 'sessions');
       const codes = isOwn ? ['sessions-carried', 'session-closed'] : ['switchover-holds-sessions'];
-      assert.deepEqual(findings.map(({ code }) => code), codes);
+      assert.deepEqual(
+        findings.map(({ code }) => code),
+        codes,
+      );
       if (isOwn) assertHas(findings, { code: 'sessions-carried', carried: 5, closed: 2 });
     }
   });
@@ -57,8 +63,14 @@ describe('the status of a relay', () => {
   const found = async (parts: Partial<ProxyState>): Promise<readonly (readonly string[])[]> => {
     const cluster = new FakeCluster();
     cluster.proxies.put({ ...proxyOf('app01'), ...parts });
-    const facts = { ...healthyFacts(), proxies: { kind: 'answer', value: await cluster.proxies.list() } } as const;
-    return [...relayFindings(facts), ...fullEndpointFindings(facts)].map(({ code, weight }) => [code, weight]);
+    const facts = {
+      ...healthyFacts(),
+      proxies: { kind: 'answer', value: await cluster.proxies.list() },
+    } as const;
+    return [...relayFindings(facts), ...fullEndpointFindings(facts)].map(({ code, weight }) => [
+      code,
+      weight,
+    ]);
   };
 
   for (const [parts, code, weight] of [

@@ -63,12 +63,13 @@ export async function handOverPort(
       if (sharesPort) await closePort();
       await Promise.all(files.map(putBack));
       await waitAndKeep(async () => (await ask('SHOW CLIENTS')).length <= 1, CLIENT_LIMIT);
+      // A session keeps its connection to PostgreSQL between transactions, unless these close it then.
+      if (settings.get('pool_mode') === 'session')
+        for (const command of ['SET server_fast_close = 1', 'RECONNECT']) await ask(command);
       await ask('SHUTDOWN WAIT_FOR_SERVERS');
-      // A session keeps its connection to PostgreSQL between transactions, so it may never end.
-      const hasSessions = settings.get('pool_mode') === 'session';
       const hasEnded = await waitAndKeep(() => !admin.isOpen, CLIENT_LIMIT);
       // Without a successor the port is closed, and systemd starts another only after this process.
-      if (!hasEnded && !hasSessions && successor > 0)
+      if (!hasEnded && successor > 0)
         await waitAndKeep(() => !admin.isOpen || !send(successor, 0), TRANSACTION_LIMIT - CLIENT_LIMIT);
     } finally {
       const isGone = await wait(() => !send(pid, 0), INTERVAL * 10).catch(() => false);

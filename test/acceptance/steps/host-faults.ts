@@ -56,6 +56,19 @@ export async function bouncerStopped(hosts: Hosts): Promise<Fault> {
   return { site: asRoot(hosts, primary), check: async () => assert.ok(await logsIn(hosts, 'app1')) };
 }
 
+export async function relayStopped(hosts: Hosts): Promise<Fault> {
+  const primary = await primaryOf(hosts);
+  await hosts.check('app1', 'systemctl stop pgcm-relay.socket pgcm-relay');
+  // Its PgBouncers restart, and lead to PostgreSQL directly.
+  await eventually(() => logsIn(hosts, 'app1'), { limit: 90_000, every: 500 });
+  return { site: asRoot(hosts, primary), check: async () => assert.ok(await logsIn(hosts, 'app1')) };
+}
+
+/** `relayStopped` has caused it. */
+export async function afterRelayStopped(hosts: Hosts): Promise<Fault> {
+  return { site: asRoot(hosts, await primaryOf(hosts)) };
+}
+
 /** The reader goes to a database host, and stays there. */
 export async function moveFromAppHost(hosts: Hosts): Promise<Fault> {
   const { primary, sync, survivor } = await roles(hosts);

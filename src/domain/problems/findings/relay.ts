@@ -53,7 +53,7 @@ export const ofRelay = findings({
   'no-relay': {
     'relay-fails': (v: { host: string; error: ForeignText }) => [
       `PgBouncer cannot use the relay, so it leads to PostgreSQL directly, and a switchover closes its sessions: ${v.error.text}`,
-      `run on ${v.host}: systemctl start pgcm-relay.socket pgcm-relay, and look at: journalctl --unit pgcm-relay`,
+      `run on ${v.host}: systemctl start pgcm-relay.socket pgcm-relay. If that does not help, see: journalctl --unit pgcm-relay`,
     ],
     'relay-not-set-up': (v: { proxies: Names }) => [
       `a switchover closes the sessions on ${some(v.proxies)}, because no relay carries them`,

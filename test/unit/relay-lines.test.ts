@@ -53,7 +53,7 @@ describe('the file of a PgBouncer with a relay', () => {
   });
 
   it('sends an imported database to its source under the name that it has there', () => {
-    const source = { host: '10.9.9.9', port: 5432, user: 'u', tls: 'prefer', authority: '' } as const;
+    const source = { host: '10.9.9.9', port: 5432, user: 'u', tls: 'require', authority: '' } as const;
     const { text, route } = textOf("shop = host='10.9.9.9' port='5432' dbname='postgres'", 'session', {
       source: { ...source, databases: ['shop'], sourceNames: ['postgres'] },
     });

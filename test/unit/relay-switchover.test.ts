@@ -63,10 +63,8 @@ describe('the status of a relay', () => {
   const found = async (parts: Partial<ProxyState>): Promise<readonly (readonly string[])[]> => {
     const cluster = new FakeCluster();
     cluster.proxies.put({ ...proxyOf('app01'), ...parts });
-    const facts = {
-      ...healthyFacts(),
-      proxies: { kind: 'answer', value: await cluster.proxies.list() },
-    } as const;
+    const { facts: healthy } = await healthyFacts();
+    const facts = { ...healthy, proxies: { kind: 'answer', value: await cluster.proxies.list() } } as const;
     return [...relayFindings(facts), ...fullEndpointFindings(facts)].map(({ code, weight }) => [
       code,
       weight,

@@ -120,7 +120,7 @@ export class PooledPipe implements BackendOwner {
     const settings = chunk.readInt32BE(1) === chunk.length - 1 ? settingsIn(sql) : undefined;
     if (settings === undefined) return chunk;
     for (const [name, value = UNSET] of settings) {
-      if (this.#orders.tracked?.includes(name) !== true || this.#backend?.parameters.has(name) === true)
+      if (this.#orders.tracked?.includes(name) !== true || this.#backend.parameters.has(name))
         continue;
       this.#set.add(name);
       this.#client.write(frame('S', name, value));

@@ -79,7 +79,7 @@ describe('the npm package', () => {
       [],
     );
     for (const name of manualFiles(clone)) assert.ok(paths.includes(name), name);
-    for (const name of ['web/index.html', 'web-collector.js'])
+    for (const name of ['web/index.html', 'web-collector.js', 'relay.js'])
       assert.ok(paths.includes(`dist/pgcm/${name}`), name);
     const licences = readFileSync(join(clone, 'dist/pgcm/LICENSES.txt'), 'utf8');
     for (const name of ['pg', 'pg-protocol', '@grpc/grpc-js', 'etcd3', 'preact', 'uplot'])

@@ -152,14 +152,14 @@ describe("the update of a site's template", () => {
     assert.match(kept.join('\n'), /too few files[^]*\/ours\.ini sets client_tls_sslmode/);
   });
 
-  it('gives a template of 0.1.0 the reset between clients, and keeps its other settings', async () => {
+  it('gives a template of 0.1.0 sessions and the reset between clients, and keeps its other settings', async () => {
     const own = readFileSync(packageFile('templates/released/ac0a86a8.ini.template'), 'utf8');
     const [released, wanted] = [await releasedTemplates('app', 5432), await newTemplate('app', 5432)];
     const settings = (text: string): string[] => parseTemplate(text).entries.map((one) => one.text);
     const updated = settings(merge(own, { released, wanted }).text);
     const reset = ['server_reset_query_always = 1', 'server_reset_query = {{SessionReset}}'];
-    const kept = settings(own).filter((line) => !line.startsWith('logfile'));
-    assert.deepEqual(updated.toSorted(), [...kept, ...reset].sort());
+    const kept = settings(own).filter((line) => !/^(logfile|pool_mode)/.test(line));
+    assert.deepEqual(updated.toSorted(), [...kept, ...reset, 'pool_mode = session'].sort());
   });
 
   for (const host of ['database', 'app'] as const) {

@@ -101,6 +101,7 @@ async function idOf(changes: Readonly<Record<string, string>> = {}): Promise<str
     'package.json': '{"type": "module"}',
     'dist/src/main.js': "import { word } from './word.js'; console.log(word);",
     'dist/src/daemons/supervise/web-collector.js': 'console.log(1);',
+    'dist/src/relay.js': 'console.log(2);',
     'dist/src/compile.js': 'console.log(2);',
     'dist/src/word.js': "export const word = 'one';",
     'templates/pgbouncer.ini': 'one',

@@ -5,7 +5,7 @@ import { settingsOf } from '../../src/adapters/pgbouncer/endpoints/derive.js';
 import { isLongList } from '../../src/adapters/pgbouncer/endpoints/relayed-settings.js';
 import { connectionValue, databaseEntries } from '../../src/adapters/pgbouncer/ini.js';
 import { laneText, pastRelay, type LaneSituation } from '../../src/adapters/pgbouncer/relayed/lane-text.js';
-import { modeChanges } from '../../src/cli/operations/pool-modes.js';
+import { modeChanges } from '../../src/cli/pool-mode/modes.js';
 import { poolRulesOf } from '../../src/domain/operations/spec-pools.js';
 import { RELAY_SOCKETS } from '../../src/domain/relay/lanes.js';
 import { whyNoSessions } from '../../src/domain/relay/session-fit.js';

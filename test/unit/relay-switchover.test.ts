@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { relayFindings } from '../../src/checks/findings/relay.js';
+import { relayFindings } from '../../src/checks/relay/findings.js';
 import { fullEndpointFindings } from '../../src/checks/findings/endpoints.js';
 import type { ProxyState } from '../../src/domain/cluster/switchover.js';
 import { healthyFacts } from '../fakes/facts.js';

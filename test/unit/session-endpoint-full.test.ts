@@ -19,7 +19,7 @@ it('a session endpoint says within two seconds that it has become full, or has r
     bouncer: { resume: done },
     control: {
       endClosing: done,
-      sessions: () => Promise.resolve([1]),
+      sessions: () => Promise.resolve({ direct: [1], carried: [] }),
       fullAt: () => Promise.resolve(isFull ? 50 : undefined),
     },
     ...{ routes: new Latest({}), pausing: new Latest(false), ready: done },

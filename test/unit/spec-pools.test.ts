@@ -56,7 +56,7 @@ describe('the pools in the spec', () => {
   it('refuse wrong values and names', () => {
     const wrong = [
       ...['pool-size=0', 'pool-size=010', 'pool-size=2.5', 'pool-size=', 'host-sessions=1', 'client-tls=on'],
-      ...['database.a.pool-mode=session', 'pool-mode=statement', 'database.a.pool_size=5', 'pool-sise=5'],
+      ...['role.a.pool-mode=session', 'pool-mode=statement', 'database.a.pool_size=5', 'pool-sise=5'],
       ...['database..pool-size=5', 'database.*.pool-size=5', 'database.a\nb.pool-size=5'],
       ...['database.pgbouncer.pool-size=5', 'role.pgcm_proxy.pool-size=5', 'Database.Shop.pool-size=5'],
       ...['a=b', 'a b', '"a"', 'ö', 'a'.repeat(64)].map((name) => `role.${name}.pool-size=5`),

@@ -114,7 +114,7 @@ export class RelayLink {
             slowly(),
           );
       } catch (error) {
-        if (signal.aborted || !hasCode(error, 'unavailable', 'timed-out')) throw error;
+        if (error === signal.reason || !hasCode(error, 'unavailable', 'timed-out')) throw error;
         if (hasCode(error, 'timed-out')) this.#giveUp(describeError(error));
       }
       if (this.state.value === state) await this.state.changed(undefined, signal);

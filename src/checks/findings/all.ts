@@ -8,7 +8,7 @@ import { isOfSwitchover, primaryNode, topologyOf, valueOf, type Facts } from '..
 import { accessFindings } from './access.js';
 import { badBackupFindings, badPageFindings } from './bad-pages.js';
 import { checkupFindings, isSlowToPromote, uncheckedFindings } from './checkups.js';
-import { carriedSessionFindings, relayFindings } from './relay.js';
+import { carriedSessionFindings, relayFindings } from '../relay/findings.js';
 import { differenceFindings } from './differences.js';
 import {
   brokenEndpointFindings,

@@ -22,7 +22,7 @@ import { matches } from '../../util/access-rules.js';
 import { scramHash } from '../../util/crypto/scram.js';
 import { requester } from '../../util/requester.js';
 import { proxyRegistry } from '../../daemons/parts.js';
-import { modeNotes } from '../operations/pool-modes.js';
+import { modeNotes } from '../pool-mode/modes.js';
 import { askPrimary, changeSpec, specOf, surveyPrimary, type DatabaseRun } from './cluster.js';
 import {
   bouncerHosts,

@@ -5,7 +5,7 @@ import { proxyRegistry } from '../../daemons/parts.js';
 import { poolRulesOf, poolSizeOf } from '../../domain/operations/spec-pools.js';
 import { roundedSize } from '../../domain/sizes.js';
 import { shellWord } from '../../util/text/shell-word.js';
-import { modeOf } from '../operations/pool-modes.js';
+import { modeOf } from '../pool-mode/modes.js';
 import { columns, plain } from '../text/format.js';
 import { specOf, surveyPrimary, type DatabaseRun } from './cluster.js';
 import { databaseList } from './results.js';

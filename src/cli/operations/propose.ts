@@ -20,7 +20,7 @@ import {
   whyNotPools,
   type PoolChange,
 } from './pool-change.js';
-import { modeNotes } from './pool-modes.js';
+import { modeNotes } from '../pool-mode/modes.js';
 import { poolSources } from './pool-sources.js';
 
 /** As for an operation that has stopped half-way. */

@@ -20,7 +20,7 @@ import type { Command } from '../context.js';
 import { asThisProxy, describeRefused } from '../roles/own-role.js';
 import { resetEffects } from '../status/session-clients.js';
 import { columns } from '../text/format.js';
-import { ACCEPT_POOLING, whyStayPooled } from './move-to-sessions.js';
+import { ACCEPT_POOLING, whyStayPooled } from '../pool-mode/move-to-sessions.js';
 import { howToConnect, requireRoot, showPlan } from './setup.js';
 
 export const run: Command<'update-setup'> = async (context) => {

@@ -1,6 +1,6 @@
 import { unpackClients } from '../../adapters/grpc/observation.js';
 import { carriedPids } from '../../checks/findings/endpoints.js';
-import { withTallies } from '../../checks/findings/relay.js';
+import { withTallies } from '../../checks/relay/findings.js';
 import { primaryNode, proxiesOf } from '../../checks/observe.js';
 import type { SwitchoverPlan } from '../../domain/cluster/switchover.js';
 import { describeError } from '../../domain/errors.js';

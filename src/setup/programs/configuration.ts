@@ -186,7 +186,7 @@ export function bouncerTemplate(example: string, host: 'database' | 'app', port:
   const changes: readonly (readonly [RegExp, string])[] = [
     [/^app = (host=\{\{\.Host\}\} port=)5432 dbname=app$/m, `* = $1${port}`],
     [/ port=5432 dbname=app$/m, ` port=${port} dbname=app`],
-    [/^; Do not use session pooling:(?:.*\n)+?pool_mode = transaction$/m, SESSIONS],
+    [/^(?:;.*\n)+pool_mode = transaction$/m, SESSIONS],
     [/^listen_addr = .*$/m, `listen_addr = ${host === 'app' ? 'localhost' : '*'}`],
     [/^server_tls_sslmode = .*$/m, 'server_tls_sslmode = verify-full'],
     [/^;server_tls_ca_file = .*$/m, `server_tls_ca_file = ${places.ca}${clientTls(host)}`],

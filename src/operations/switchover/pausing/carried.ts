@@ -1,4 +1,4 @@
-import { withTallies } from '../../../checks/findings/relay.js';
+import { withTallies } from '../../../checks/relay/findings.js';
 import type { ProxyListing } from '../../../domain/stores.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';

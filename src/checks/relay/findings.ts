@@ -6,7 +6,7 @@ import { foreign } from '../../domain/problems/problem.js';
 import { groupsOf } from '../../domain/groups.js';
 import { laneNames, type SessionTally } from '../../domain/relay/lanes.js';
 import { proxiesOf, type Facts } from '../observe.js';
-import { carriedPids, sessionPids } from './endpoints.js';
+import { carriedPids, sessionPids } from '../findings/endpoints.js';
 
 export function relayFindings(facts: Facts): readonly Finding[] {
   const all = proxiesOf(facts);

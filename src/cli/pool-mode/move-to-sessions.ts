@@ -7,7 +7,7 @@ import { poolRulesOf } from '../../domain/operations/spec-pools.js';
 import { whyNoSessions, type SessionObstacle } from '../../domain/relay/session-fit.js';
 import { places } from '../../setup/places.js';
 import { pooledConsole } from '../../setup/update/running-bouncer.js';
-import { WHAT_POOLING_DROPS } from '../operations/pool-modes.js';
+import { WHAT_POOLING_DROPS } from './modes.js';
 import { poolSources } from '../operations/pool-sources.js';
 
 /** `pgcm update-setup` gives the clients of a host sessions, if none of them would notice. */

@@ -89,6 +89,7 @@ export const events = {
   clientConnecting: 'client.connecting',
   clientsHealthCheck: 'clients.health_check',
   pooledTool: 'pgbouncer.pooled_tool',
+  poolsRenewed: 'pgbouncer.pools_renewed',
   sessionsClose: 'sessions.close',
   clientsPause: 'clients.pgbouncer.pause',
   clientsResume: 'clients.pgbouncer.resume',

@@ -5,7 +5,7 @@ import type { EndpointState, ProxyBackends } from '../domain/routing/endpoints.j
 import type { HoldState } from '../domain/routing/hold.js';
 import type { Registration } from '../domain/stores.js';
 import type { ProxyHold, ProxyPause, ProxyState, ProxyWaits } from '../domain/cluster/switchover.js';
-import type { PooledTool } from '../domain/routing/session-use.js';
+import type { PooledDatabase, PooledTool } from '../domain/routing/session-use.js';
 import type { Limit, Milliseconds } from '../domain/time.js';
 import { inspectBouncer, type InspectedBouncer } from '../adapters/pgbouncer/pausing/inspect-bouncer.js';
 import type { PauseStatus } from '../adapters/pgbouncer/pausing/pause-manager.js';
@@ -54,6 +54,7 @@ export interface RegistrarOptions {
   readonly loginsRevision?: Latest<number | undefined> | undefined;
   readonly shutOut?: Latest<readonly ShutOut[]> | undefined;
   readonly pooledTools?: Latest<readonly PooledTool[]> | undefined;
+  readonly pooledDatabases?: Latest<readonly PooledDatabase[]> | undefined;
   readonly rehearsal?: Latest<ProxyRehearsal> | undefined;
   readonly importError?: (() => string) | undefined;
   readonly publicAddresses?: ((signal: AbortSignal) => Promise<readonly string[]>) | undefined;
@@ -181,6 +182,7 @@ export class Registrar implements Service {
           ...(this.#options.loads ?? []).flatMap(({ strain, databases }) => [strain, databases]),
           ...[
             this.#options.shutOut,
+            this.#options.pooledDatabases,
             this.#options.awaitsRoles,
             this.#options.loginsRevision,
             this.#options.pools,
@@ -265,6 +267,7 @@ export class Registrar implements Service {
     const pooled = sorted(backends?.pooled);
     const sessions = sorted(backends?.sessions);
     const pooledTools = this.#options.pooledTools?.value ?? [];
+    const pooledDatabases = this.#options.pooledDatabases?.value ?? [];
     const most = this.#options.mostPooled?.flatMap(({ value }) => value ?? []) ?? [];
     const slowQueues = this.#options.slowQueues?.flatMap(({ value }) => value ?? []) ?? [];
     const shutOut = this.#options.shutOut?.value ?? [];
@@ -291,6 +294,7 @@ export class Registrar implements Service {
       ...(this.#options.pools && { pools: this.#options.pools.value }),
       ...loadOf(this.#options.loads ?? []),
       ...(pooledTools.length > 0 ? { pooledTools } : {}),
+      ...(pooledDatabases.length > 0 ? { pooledDatabases } : {}),
       ...(most.length > 0 ? { mostPooled: most.reduce((sum, one) => sum + one) } : {}),
       ...(this.#public.value.length > 0 ? { publicAddresses: this.#public.value } : {}),
       ...(this.#listen.value && { listen: this.#listen.value }),

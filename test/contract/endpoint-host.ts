@@ -8,6 +8,7 @@ import { Latest } from '../../src/util/tasks/latest.js';
 import { stagedFiles } from '../../src/daemons/proxy/staging.js';
 import type { ConfigOf } from '../../src/config/options.js';
 import type { EndpointName } from '../../src/domain/routing/endpoints.js';
+import type { LoginSource } from '../../src/domain/routing/renewal.js';
 import type { ReplicaFallback } from '../../src/domain/routing/route-view.js';
 import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import type { PauseRequest, ProxyState } from '../../src/domain/cluster/switchover.js';
@@ -38,6 +39,8 @@ export class EndpointHost {
   /** The address at which the probe gets no answer. */
   lost: string | undefined;
   holdTimeout = 60_000;
+  /** With this, the next proxy renews the pools. */
+  logins: LoginSource | undefined;
   /** How often the present proxy has probed the primary. */
   probes = 0;
   state: ProxyState | undefined;
@@ -150,6 +153,7 @@ export class EndpointHost {
       registration: { ...registration, set: (state) => void (this.state = state) },
       waitingClients,
       siteCopy,
+      logins: this.logins,
       bouncers: [bouncer],
       connections: [bouncer.connections],
       endpoints,

@@ -20,7 +20,7 @@ export function checkupWith(server: Partial<ServerCheckup> = {}, more: Partial<C
     server: {
       ...{ configErrors: [], pendingRestart: [], settings: [], uncompared: [], weakCommits: [] },
       ...{ readOnly: false, commitsWait: undefined, replayPaused: false, archive: undefined },
-      ...{ replays: [], slots: [], denied: [], accessRules: [], logins: [], sessionUses: [] },
+      ...{ replays: [], slots: [], denied: [], accessRules: [], logins: [], sessionUses: [], keptState: [] },
       configured: [],
       md5Roles: [],
       checksumFailures: [],

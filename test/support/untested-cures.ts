@@ -17,6 +17,7 @@ export const untestedCures: Readonly<Record<string, readonly string[]>> = {
     databases-untried disk-nearly-full endpoint-at-limit ends-direct-clients etcd-link-fails
     etcd-needs-primary-host expiry-held-by-restore flushes-outlast-pause host-has-turn host-just-lost
     huge-pages-missing indexes-sorted-otherwise jobs-unread key-unreadable loses-logical-slots
+    lock-may-be-pooled
     losses-need-login machine-has-twin manager-sees-two-primaries member-offline-in-manager member-slot-lags
     member-without-endpoint move-not-forecast move-not-prepared node-api-silent node-api-unreachable
     node-bouncer-unhealthy node-not-inspected node-part-unhealthy node-partly-inspected node-unhealthy

@@ -4,11 +4,9 @@ import { statusFindings } from '../../src/checks/findings/all.js';
 import type { Finding } from '../../src/domain/checks/finding.js';
 import type { OpenTransaction } from '../../src/domain/checks/inspection.js';
 import { foreign } from '../../src/domain/problems/problem.js';
-import { SESSION_MARK, type SessionUse } from '../../src/domain/routing/session-use.js';
 import type { ProxyState } from '../../src/domain/cluster/switchover.js';
 import { describeDryRun, dryRun } from '../../src/operations/switchover/dry-run.js';
 import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
-import { checkupWith } from '../fakes/checkup.js';
 import { healthyFacts } from '../fakes/facts.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { assertHas, run } from '../fakes/switchover-run.js';
@@ -149,42 +147,6 @@ describe('a switchover with clients on the session endpoint', () => {
 describe('pgcm status about the ways to connect', () => {
   const found = async (cluster: FakeCluster, wanted: string): Promise<readonly Finding[]> =>
     statusFindings((await healthyFacts(cluster)).facts, () => true).filter(({ kind }) => kind === wanted);
-
-  it('names the role and the application of a pooled client that needs a session, and no other client', async () => {
-    const cluster = await clusterWith({ backends: { pooled: [1, 2], sessions: [3] } });
-    const use = (pid: number, application: string): SessionUse => ({
-      pid,
-      user: 'app',
-      database: 'shop',
-      application,
-      feature: 'listen',
-    });
-    const sessionUses = [use(1, 'jobs'), use(2, 'jobs'), use(3, 'session'), use(4, 'direct')];
-    cluster.inspections.set('pg01', (node) => ({ ...node, checkup: checkupWith({ sessionUses }) }));
-    assertNotice(await found(cluster, 'needs-session'), [
-      'pooled-session-feature',
-      [],
-      { ...use(1, 'jobs') },
-    ]);
-  });
-
-  it('names a dump through the pooled endpoint after it has ended', async () => {
-    const pooledTools = [{ user: 'app', database: 'shop', application: 'pg_dump' }];
-    assertNotice(await found(await clusterWith({ pooledTools }), 'needs-session'), [
-      'pooled-tool',
-      ['app01'],
-      { user: 'app', database: 'shop', application: 'pg_dump' },
-    ]);
-  });
-
-  it('names the role whose LISTEN or lock the reset has found', async () => {
-    const pooledTools = [{ user: 'app', database: 'shop', application: SESSION_MARK }];
-    assertNotice(await found(await clusterWith({ pooledTools }), 'needs-session'), [
-      'pooled-session-state',
-      ['app01'],
-      { user: 'app', database: 'shop' },
-    ]);
-  });
 
   it('names a session endpoint that refuses further clients, and its limit', async () => {
     const cluster = await clusterWith({ endpoints: [{ name: 'session', error: '', fullAt: 50 }] });

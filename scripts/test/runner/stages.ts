@@ -34,6 +34,7 @@ const dependsOnVersion = oneOf(
   '(join|leave)-etcd',
   'pgbouncer-(?!backport).*',
   'client-rules|login-probes|password-change|read-only|reuseport|session-reset|session-uses|template-defaults',
+  'pool-renewal',
   'postgres(-.*)?',
   'server-(archive-timelines|copy|create|encodings|promote|rewind|rights|run|settings|slots)',
   'failover-slots|recovery-wal|replication-manager|restore-(prepared|safety)|setup-existing|synchronous-names',

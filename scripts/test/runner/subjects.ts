@@ -70,7 +70,7 @@ export const subjects: readonly Subject[] = [
     'clients',
     [
       'containers|drivers|hold|hold-timeout|outputs|app-namespace|native-(databases|readers)|haproxy|reuseport|read-only(-endpoint)?',
-      'pgbouncer-(?!backport).*|client-rules|console-users|password-change|pool-(limit|settings)|route-probe|session-.*|template-defaults',
+      'pgbouncer-(?!backport).*|client-rules|console-users|password-change|pool-(limit|renewal|settings)|route-probe|session-.*|template-defaults',
     ],
     src(
       'proxy/ relay/ daemons/proxy/ domain/routing/ adapters/pgbouncer/ adapters/templates/ member/act/reader-drain',

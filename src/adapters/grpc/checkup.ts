@@ -113,6 +113,9 @@ const server = object({
   clients: many(object({ ...client, pids: many(integer) })),
   missing_huge_pages: integer,
   md5_roles: many(text),
+  kept_state: many(
+    object({ user: text, database: text, feature: oneOf(sessionFeatures, 'other'), age_ms: integer }),
+  ),
   session_uses: many(
     object({
       pid: integer,

@@ -20,6 +20,7 @@ import { waitLimitsOf } from './pausing/wait-limits.js';
 import type { WaitLimit } from '../../domain/routing/wait-limits.js';
 import { OverrideTable, type SettingValues } from './override-table.js';
 import { PgBouncerPools } from './pool-reader.js';
+import { PgBouncerRenewer } from './pools/pool-renewer.js';
 
 /**
  * Controls a PgBouncer through its admin console, see "Admin console" in https://www.pgbouncer.org/usage.html. Tested
@@ -29,6 +30,7 @@ export class PgBouncer implements Bouncer {
   readonly name: string;
   readonly connections: PgBouncerConnections;
   readonly poolReader: PgBouncerPools;
+  readonly renewer: PgBouncerRenewer;
   readonly loader: ConfigLoader;
   readonly overrides: OverrideTable = new OverrideTable(this);
   readonly waker: PoolWaker;
@@ -51,6 +53,7 @@ export class PgBouncer implements Bouncer {
     this.name = socketPath(options);
     this.connections = new PgBouncerConnections(this.#console, options.database, options.timeout);
     this.poolReader = new PgBouncerPools(this.#console, this.overrides, this.#living, options.database);
+    this.renewer = new PgBouncerRenewer(this, this.#console);
   }
 
   async databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]> {

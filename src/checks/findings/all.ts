@@ -13,13 +13,13 @@ import {
   brokenEndpointFindings,
   fullEndpointFindings,
   closedSessionFindings,
-  needsSessionFindings,
   oldBouncerFindings,
   packetRuleFindings,
   publicEndpointFindings,
   absentAddressFindings,
   healthCheckFindings,
 } from './endpoints.js';
+import { needsSessionFindings } from './server/kept-state.js';
 import {
   knownUnloggedFindings,
   lostBackupFindings,

@@ -1,10 +1,8 @@
 import { moreSessions } from '../../domain/routing/pool-room.js';
 import { commandFor } from './pools.js';
-import { SESSION_MARK } from '../../domain/routing/session-use.js';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { isSameName } from '../absence.js';
-import { groupsOf } from '../../domain/groups.js';
-import { primaryInspection, proxiesOf, valueOf, type Facts } from '../observe.js';
+import { proxiesOf, valueOf, type Facts } from '../observe.js';
 import type { Finding } from '../../domain/checks/finding.js';
 import { ofEndpoints } from '../../domain/problems/findings/endpoints.js';
 import { ofProxy, unprefixed } from '../../domain/problems/findings/phrases.js';
@@ -97,24 +95,4 @@ export function packetRuleFindings(facts: Facts): readonly Finding[] {
   const failing = proxiesOf(facts).filter(({ packetRuleError }) => packetRuleError !== undefined);
   const values = { proxies: idsOf(failing), error: foreign(failing[0]?.packetRuleError ?? '') };
   return ifAnyHost(ofEndpoints('cannot-delay-packets', values.proxies, values));
-}
-
-const MOST_CLIENTS = 10;
-
-/** Pooled clients that do something that needs a session. */
-export function needsSessionFindings(facts: Facts): readonly Finding[] {
-  const recent = proxiesOf(facts).flatMap(({ id, pooledTools = [] }) =>
-    pooledTools.map(({ user, database, application }) => {
-      const code = application === SESSION_MARK ? 'pooled-session-state' : 'pooled-tool';
-      return unprefixed(ofEndpoints(code, id, { user, database, application }));
-    }),
-  );
-  return [...presentUses(facts).slice(0, MOST_CLIENTS), ...recent.slice(0, MOST_CLIENTS)];
-}
-
-function presentUses(facts: Facts): readonly Finding[] {
-  const pooled = new Set(proxiesOf(facts).flatMap(({ backends }) => backends?.pooled ?? []));
-  const uses = primaryInspection(facts)?.checkup?.server?.sessionUses.filter(({ pid }) => pooled.has(pid));
-  const groups = groupsOf(uses ?? [], (one) => [one.user, one.database, one.application, one.feature]);
-  return groups.map(([use]) => ofEndpoints('pooled-session-feature', [], use));
 }

@@ -100,7 +100,7 @@ function unappliedPools(facts: Facts, proxies: readonly ProxyState[]): readonly 
 }
 
 /** Whether `pgcm config` reaches all PgBouncers. */
-const followsSpec = (facts: Facts): boolean =>
+export const followsSpec = (facts: Facts): boolean =>
   valueOf(facts.coordination)?.reports.some(({ obeys }) => obeys) === true &&
   proxiesOf(facts).every(({ pools }) => obstacleTo(poolRulesOf(poolsOf(facts)), pools) === undefined);
 

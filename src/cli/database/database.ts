@@ -6,6 +6,7 @@ import { add } from './add.js';
 import type { DatabaseRun } from './cluster.js';
 import { list } from './list.js';
 import { appendPasswords } from '../../util/files/password-file.js';
+import { renew } from './renew.js';
 import { retire } from './retire.js';
 import { rotate } from './rotate.js';
 
@@ -55,7 +56,13 @@ function actionOf({
         throw new PgcmError('usage', `${JSON.stringify(role)} is not the name of a role`);
       return (opened) => (action === 'rotate' ? rotate : retire)(opened, role);
     }
+    case 'renew':
+      requireWords(names, [1, Infinity], 'pgcm database renew NAME...');
+      return (opened) => renew(opened, [...new Set(names)]);
     default:
-      throw new PgcmError('usage', 'usage: pgcm database add|list|rotate|retire. See: pgcm database --help');
+      throw new PgcmError(
+        'usage',
+        'usage: pgcm database add|list|rotate|retire|renew. See: pgcm database --help',
+      );
   }
 }

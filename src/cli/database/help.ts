@@ -57,4 +57,13 @@ export const databaseActions = {
     example: 'shop_app',
     options: CHANGE,
   },
+  renew: {
+    argument: 'NAME...',
+    summary: "replace the pools' connections to a database, on all hosts",
+    about:
+      'This drops the prepared statements that a migration has outdated. Sessions and open transactions go on. The proxies ' +
+      'begin within a second, and the command does not wait for them.',
+    example: 'shop',
+    options: [],
+  },
 } as const;

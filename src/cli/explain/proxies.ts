@@ -141,9 +141,9 @@ export const proxiesGroup = {
     },
     'needs-session': {
       means:
-        'In the last hour, a pooled client has used LISTEN, held an advisory lock beyond its transaction, or dumped or restored a database. Without the reset between clients, pgcm sees only locks, dumps, and the last statement of each connection.',
+        "A pooled client has used SET, LISTEN or a session's advisory lock, or has dumped or restored a database. The finding stays for an hour after pgcm last saw that. It is only a note if the lock may have been taken in a session.",
       risk: 'The client loses that state without an error. Without the reset, another client inherits it.',
-      cure: 'Connect this client to the session endpoint, port 6433.',
+      cure: 'Give its database sessions with the command in the finding, or connect this client to port 6433.',
       see: ['connect.md'],
     },
     'bouncer-silent': {

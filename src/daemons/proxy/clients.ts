@@ -8,6 +8,11 @@ import type { PostgresTls } from '../../adapters/postgres/client/login.js';
 import { RoundLogin } from '../../adapters/postgres/client/round-login.js';
 import type { PostgresRouteProbe } from '../../adapters/postgres/client/route-probe.js';
 import type { Milliseconds } from '../../domain/time.js';
+import type { LoginSource } from '../../domain/routing/renewal.js';
+import { glanceAtLogins, loginMarks } from '../../adapters/postgres/roles/login-marks.js';
+import { proxyRounds } from '../../util/tasks/rounds.js';
+import { nextBeat } from '../../util/time/beat.js';
+import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { consoleUsersOf } from './console-users.js';
 import type { ProxyParts } from './daemon.js';
@@ -30,16 +35,13 @@ export function clientList(
   config: ConfigOf<'proxy'>,
   { tls, probe, bouncers }: ClientSources,
 ): ProxyParts['clients'] {
-  const { 'pgbouncer-users-file': file, 'probe-port': port, 'probe-user': user } = config;
+  const { 'pgbouncer-users-file': file, 'probe-user': user } = config;
   const hasRules = config['pgbouncer-hba-file'] !== '';
   if (file === '' && hasRules) throw new PgcmError('usage', 'pgbouncer-hba-file needs pgbouncer-users-file');
   if (file === '') return undefined;
-  const [database, password] = [config['probe-database'], config['probe-password']];
-  const timeout = config['pgbouncer-timeout'];
-  const login = { port, user, database, password, tls, timeout, mayBePooled: true };
   let round: { readonly login: RoundLogin; readonly isIdle: Promise<boolean> } | undefined;
   const sessionAt = (primary: Address, signal: AbortSignal): Session => {
-    round ??= { login: new RoundLogin({ ...login, socketDir: primary }), isIdle: areIdle(bouncers, signal) };
+    round ??= { login: loginAt(primary, config, tls), isIdle: areIdle(bouncers, signal) };
     const { login: own, isIdle } = round;
     return {
       query: async (sql) =>
@@ -60,6 +62,43 @@ export function clientList(
       ? (primary, signal) => copyRules(config, sessionAt(primary, signal), signal)
       : undefined,
   };
+}
+
+/** How the proxy learns what has outdated its pools. Without the probe's connection, it asks only as often as for the roles. */
+export function loginSource(
+  config: ConfigOf<'proxy'>,
+  tls: PostgresTls | undefined,
+  probe: Pick<PostgresRouteProbe, 'borrow'>,
+): LoginSource {
+  const dueAt = new Map<string, Milliseconds>();
+  const sessionAt = (primary: Address, signal: AbortSignal): Session => ({
+    query: async (sql) => {
+      const borrowed = await probe.borrow(primary, sql, signal);
+      if (borrowed !== undefined) return borrowed;
+      if (monotonic() < (dueAt.get(sql) ?? 0))
+        throw new PgcmError('unavailable', 'the next login is not due');
+      dueAt.set(sql, nextBeat(proxyRounds.roles));
+      const login = loginAt(primary, config, tls);
+      return login.step(signal, (connection) => connection.query(sql)).finally(() => login.close());
+    },
+  });
+  return {
+    glance: (primary, signal) => glanceAtLogins(sessionAt(primary, signal)),
+    marks: (primary, signal) => loginMarks(sessionAt(primary, signal)),
+  };
+}
+
+function loginAt(primary: Address, config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): RoundLogin {
+  return new RoundLogin({
+    socketDir: primary,
+    port: config['probe-port'],
+    user: config['probe-user'],
+    database: config['probe-database'],
+    password: config['probe-password'],
+    tls,
+    timeout: config['pgbouncer-timeout'],
+    mayBePooled: true,
+  });
 }
 
 /** False if a PgBouncer does not say at once. Its silence must not look like a slow login. */

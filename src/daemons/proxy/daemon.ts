@@ -27,6 +27,8 @@ import { OverdueClients } from '../../proxy/holding/overdue-clients.js';
 import { PauseRequestHandler } from '../../proxy/holding/pause-request-handler.js';
 import { overrideChore } from '../../proxy/pools/override-chore.js';
 import { PoolKeeper } from '../../proxy/pools/pool-keeper.js';
+import { PoolRenewal } from '../../proxy/pools/pool-renewal.js';
+import type { LoginSource } from '../../domain/routing/renewal.js';
 import { PooledWatch } from '../../proxy/pools/pooled-watch.js';
 import { skippedWhile, type Chore } from '../../util/tasks/chores.js';
 import { Registrar } from '../../proxy/registrar.js';
@@ -74,6 +76,7 @@ export interface ProxyParts {
   readonly clients?:
     | Pick<ClientListOptions, 'file' | 'admin' | 'ask' | 'copyRules' | 'logOut' | 'consoleUsers'>
     | undefined;
+  readonly logins?: LoginSource | undefined;
   readonly probe: RouteProbe | undefined;
   readonly probeStandby?: StandbyWatchOptions['probe'];
   readonly paths?: PathTools;
@@ -159,6 +162,7 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     ReadOnlyEndpoint     points the PgBouncer for readers to the healthy standbys
  *     StandbyWatch         frees the readers of a standby whose host is silent
  *     PooledWatch          lists the pooled connections to PostgreSQL, and the clients that need a session
+ *     PoolRenewal          replaces the connections of pools whose login or prepared statements are outdated
  *     PoolKeeper           keeps all pools of a PgBouncer together at their limit
  *     QueueWatch           measures how long clients wait for their pools
  *     LoadWatch            finds pools that stay full, and a PgBouncer that saturates its processor
@@ -298,8 +302,9 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const pooled =
     parts.connections &&
     new PooledWatch({
-      connections: parts.connections,
-      readers: parts.endpoints?.readOnly?.connections,
+      writers: bouncers.map((bouncer, at) => ({ bouncer, connections: parts.connections?.[at] })),
+      readers: parts.endpoints?.readOnly,
+      bouncers: all,
       isPaused: () => pauses.paused,
       log,
     });
@@ -324,6 +329,17 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     ),
   ];
   const isPaused = (): boolean => pauses.pausing.value || hold.state.value.kind !== 'none';
+  const renewal =
+    parts.logins &&
+    new PoolRenewal({
+      source: parts.logins,
+      primary,
+      bouncers: all,
+      readers: parts.endpoints?.readOnly?.bouncer,
+      hasPools: () => pooled?.hasPools !== false,
+      mustWait: () => isPaused() || others.readOnly?.mayBePaused === true || clients?.areLoginsSlow === true,
+      log,
+    });
   const waiting = byEndpoint.map((one) => new QueueWatch({ ...one, isPaused }));
   const loads = byEndpoint.map(
     (one) => new LoadWatch({ ...one, isPaused, processorTime: parts.processorTime }),
@@ -366,6 +382,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     loginsRevision: clients?.revision,
     shutOut: clients?.shutOut,
     pooledTools: pooled?.tools,
+    pooledDatabases: pooled?.databases,
     rehearsal: rehearsal?.state,
     timeout,
   });
@@ -441,6 +458,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
           holding.length > 0 ? trouble : undefined,
           standbys,
           pooled && waitingClients.deferring(pooled),
+          renewal && waitingClients.deferring(renewal),
           ...waiting,
           ...loads,
           parts.pools && skippedWhile(() => isPaused() || waitingClients.comeFirst, parts.pools),

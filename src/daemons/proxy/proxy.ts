@@ -20,7 +20,7 @@ import { SocketCutter } from '../../util/net/socket-cutter.js';
 import type { Command } from '../../cli/context.js';
 import { clientAnswers } from './client-answers.js';
 import { certificates, isOwnEtcd, followOptions, openEtcd, postgresTls, runDaemon } from '../parts.js';
-import { clientList } from './clients.js';
+import { clientList, loginSource } from './clients.js';
 import { detourFeed } from './detours.js';
 import { endpointsOf } from './endpoints.js';
 import { proxyHttp } from './http.js';
@@ -116,6 +116,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
       probe,
       bouncers: [...writing, ...(endpoints.readOnly ? [endpoints.readOnly.bouncer] : [])],
     }),
+    logins: probe && loginSource(config, toPostgres, probe),
     routeProbe: (timeout) => routeProbe(config, toPostgres, timeout),
     primaryProbe: probe ?? handshakeProbe(config),
     paths: pathTools(config, bouncerConfig, toPostgres),

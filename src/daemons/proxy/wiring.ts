@@ -44,6 +44,7 @@ type PassedOn =
   | 'listen'
   | 'outputs'
   | 'clients'
+  | 'logins'
   | 'paths'
   | 'holdMemory'
   | 'isRestarting'

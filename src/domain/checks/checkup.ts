@@ -2,7 +2,7 @@ import type { MemberReport } from '../cluster/coordination.js';
 import { outdated } from '../problems/findings/hosts.js';
 import type { Problem } from '../problems/problem.js';
 import type { ReplayBlocker } from '../replication/replay-blockers.js';
-import type { SessionUse } from '../routing/session-use.js';
+import type { KeptState, SessionUse } from '../routing/session-use.js';
 import type { Milliseconds } from '../time.js';
 import type { OpenTransaction } from './open-transaction.js';
 import type { Statement } from './statements.js';
@@ -97,6 +97,7 @@ export interface ServerCheckup {
   /** Who is connected from other hosts. */
   readonly logins: readonly RemoteLogin[];
   readonly sessionUses: readonly SessionUse[];
+  readonly keptState: readonly KeptState[];
   readonly checksumFailures: readonly ChecksumFailures[];
   /** The oldest first. */
   readonly blockers: readonly LockBlocker[];

@@ -162,7 +162,7 @@ export const findingKinds = {
   'reserved-name': { status: 'note' },
   'no-packet-rule': { status: 'note' },
   'prepared-statements': { status: 'note' },
-  'needs-session': { status: 'note' },
+  'needs-session': { status: 'problem', alert: 'warning', harms: 'spare' },
   'virtual-address': { status: 'note', alert: 'warning', harms: 'clients' },
   // Updates, certificates and planned work
   'mixed-program': { status: 'problem', alert: 'critical' },

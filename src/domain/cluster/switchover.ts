@@ -2,7 +2,7 @@ import type { ShutOut } from '../routing/client-names.js';
 import type { EndpointState, ProxyBackends } from '../routing/endpoints.js';
 import type { BouncerInspection } from '../checks/inspection.js';
 import type { Revision } from '../routing/route.js';
-import type { PooledTool } from '../routing/session-use.js';
+import type { PooledDatabase, PooledTool } from '../routing/session-use.js';
 import type { Milliseconds } from '../time.js';
 import type { ProxyRehearsal } from '../checks/rehearsal.js';
 import type { Finding } from '../checks/finding.js';
@@ -133,6 +133,7 @@ export interface ProxyState {
   readonly databases?: readonly DatabaseUse[] | undefined;
   /** The pooled clients that have recently needed a session. */
   readonly pooledTools?: readonly PooledTool[] | undefined;
+  readonly pooledDatabases?: readonly PooledDatabase[] | undefined;
   /** How many connections to PostgreSQL the present pools of the pooled PgBouncers can take. */
   readonly mostPooled?: number | undefined;
   /** True from the start of the proxy until it has copied the roles to PgBouncer. */

@@ -1,5 +1,6 @@
 import type { Overrides } from './overrides.js';
 import type { PoolReader } from './pool-limit.js';
+import type { PoolRenewer } from './renewal.js';
 import type { Milliseconds } from '../time.js';
 
 /**
@@ -56,6 +57,8 @@ export interface Bouncer {
   readonly connections?: { reconnect(signal: AbortSignal): Promise<void> };
 
   readonly poolReader?: PoolReader;
+
+  readonly renewer?: PoolRenewer;
 
   /** The only way to change a setting without the file. */
   readonly overrides: Overrides;

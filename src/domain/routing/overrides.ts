@@ -6,6 +6,7 @@ export const overrideOwners = [
   'outage',
   'pool-growth',
   'login-retry',
+  'renewal',
   'idle-pools',
   'closing-sessions',
   'outdated-sessions',

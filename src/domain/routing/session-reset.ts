@@ -1,53 +1,81 @@
-import { SESSION_MARK } from './session-use.js';
-
 /**
  * What PgBouncer runs on a pooled backend after each transaction, so that the next client inherits nothing.
  *
- * DISCARD ALL would also drop the statements that PgBouncer has prepared for the drivers, and the evidence of clients
- * that need a session. PgBouncer sends at most 506 bytes, and closes the connection if the reset is longer. The reset
- * uses all of them, hence the short names and the missing spaces.
+ * DISCARD ALL would also drop the statements that PgBouncer has prepared for the drivers. PgBouncer sends at most 506
+ * bytes, and closes the connection if the reset is longer. The reset needs nearly all of them, hence the missing spaces.
  */
 
+/** PgBouncer ignores an error of the reset, and would hand out the backend as it is. With this, an error ends the backend. */
+const FAIL_CLOSED = 'exit_on_error=1';
+
+/** A lost SET of these changes results. pg_settings would cover all settings, but takes longer than the whole reset. */
+const WATCHED = ['role', 'search_path', 'default_transaction_isolation', 'statement_timeout'] as const;
+
 /**
- * PgBouncer ignores an error of the reset, but reuses no backend in a failed transaction block. The block is committed
- * first, so that the client's settings cannot make the rest fail. It needs no privilege and no snapshot.
+ * How the reset's queries begin. Each returns rows only if a client has left such state. PgBouncer drops them, but
+ * pg_stat_statements counts them for each role.
  */
-const settings = (more: string): string =>
-  `BEGIN;RESET ALL;RESET SESSION AUTHORIZATION;RESET ROLE;${more}END;`;
+export const WITNESSES = {
+  setting: 'SELECT FROM string_to_table(',
+  listen: 'SELECT pg_listening_channels()',
+} as const;
 
-const OBJECTS = 'CLOSE ALL;DISCARD SEQUENCES;DISCARD TEMP;';
-
-/** A custom setting is NULL until it is first set, and '' ever after. So each later reset can repeat the mark. */
-const IS_MARKED = "current_setting('p.m','t')=''";
-const MARK = `set_config('application_name',set_config('p.m','${SESSION_MARK}','t'),'f')`;
-
-const OR_LISTENS = 'OR EXISTS(SELECT pg_listening_channels())';
+/** With NULL, set_config resets a setting, and returns its default. */
+const changed = (names: readonly string[]): string =>
+  `${WITNESSES.setting}'${names.join(' ')}',' ')n WHERE current_setting(n)<>set_config(n,NULL,'f')`;
 
 /**
- * Reading pg_locks is slow and blocks the lock manager, so a backend does it only in its first eight resets of each
- * second. Each reset scans pg_am (2601), and PostgreSQL zeroes that counter when it flushes its statistics.
+ * RESET ALL skips a setting that has its default, and the commit undoes SET LOCAL. So the value stays, and PgBouncer
+ * needs no round trip to set it for the next client. That is safe only for what PgBouncer tracks with any template.
+ * A client's DateStyle `ISO` would inherit the order of day and month.
  */
-const OR_HOLDS_LOCK =
-  'OR pg_stat_get_xact_numscans(2601)<9 AND pg_backend_pid()IN(SELECT pid FROM pg_locks WHERE objsubid>0)';
+const keeping = (names: readonly string[]): readonly string[] =>
+  names.map((name) => `SET LOCAL ${name}=DEFAULT`);
 
-/** Only a marked backend releases its locks. Otherwise a client would lose its lock, and nobody would know. */
-const release = (more: string): string =>
-  `SELECT pg_advisory_unlock_all(),${MARK}FROM pg_am WHERE ${IS_MARKED}${more}${OR_HOLDS_LOCK};UNLISTEN*;`;
+const CLEAR = [
+  'RESET ALL',
+  `SET LOCAL ${FAIL_CLOSED}`,
+  'RESET SESSION AUTHORIZATION',
+  'RESET ROLE',
+  'CLOSE ALL',
+  'DISCARD SEQUENCES',
+  'DISCARD TEMP',
+];
 
-/** DEALLOCATE ALL cannot spare the drivers' statements, so after a PREPARE, the backend terminates. Only its login role may do that. */
-const TERMINATE_IF_PREPARED =
-  'SET LOCAL ROLE NONE;SELECT pg_terminate_backend(pg_backend_pid())FROM pg_prepared_statements WHERE from_sql';
+const UNLOCK = 'pg_advisory_unlock_all()';
+
+/** DEALLOCATE ALL cannot spare the drivers' statements. So after the command PREPARE, this cast fails, and ends the backend. */
+const FAIL_IF_PREPARED = '(SELECT statement::int FROM pg_prepared_statement()WHERE from_sql)';
 
 /**
- * @param poolsPrepared whether PgBouncer keeps the prepared statements of its clients apart. Otherwise all must go.
- * @param readOnly the SET of the read-only endpoint. It takes the bytes of the search for LISTEN, which a standby refuses.
+ * @param poolsPrepared whether PgBouncer keeps the prepared statements of its clients apart. Otherwise all must go, and
+ * no setting stays, because such a PgBouncer does not pass on an empty application_name.
+ * @param readOnly the SET of the read-only endpoint
  */
 export function sessionReset(poolsPrepared: boolean, readOnly?: string): string {
-  return [
-    settings(readOnly === undefined ? '' : `${readOnly};`),
-    poolsPrepared ? '' : 'DEALLOCATE ALL;',
-    OBJECTS,
-    release(readOnly === undefined ? OR_LISTENS : ''),
-    poolsPrepared ? TERMINATE_IF_PREPARED : '',
-  ].join('');
+  const release = poolsPrepared ? `${UNLOCK},${FAIL_IF_PREPARED}` : UNLOCK;
+  const unprepare = poolsPrepared ? [] : ['DEALLOCATE ALL'];
+  const statements =
+    readOnly === undefined
+      ? [
+          changed(WATCHED),
+          ...keeping(poolsPrepared ? ['application_name', 'TimeZone'] : []),
+          ...CLEAR,
+          ...unprepare,
+          `${WITNESSES.listen}WHERE concat(${release})=''`,
+          'UNLISTEN*',
+        ]
+      : [
+          // A standby refuses a serializable query, and LISTEN. The block takes the bytes of two settings.
+          'BEGIN ISOLATION LEVEL READ COMMITTED',
+          changed(WATCHED.filter((name) => name !== 'statement_timeout')),
+          ...keeping(poolsPrepared ? ['application_name'] : []),
+          ...CLEAR,
+          ...unprepare,
+          `SELECT ${release}`,
+          'UNLISTEN*',
+          readOnly,
+          'END',
+        ];
+  return [`SET ${FAIL_CLOSED}`, ...statements].join(';');
 }

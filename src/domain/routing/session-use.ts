@@ -1,10 +1,12 @@
+import type { Milliseconds } from '../time.js';
+
 /** PostgreSQL's programs that change the settings of their session, by application_name. */
 export const DUMP_TOOLS: readonly string[] = ['pg_dump', 'pg_dumpall', 'pg_restore'];
 
-/** The application_name of an idle pooled backend on which a client has left a LISTEN or an advisory lock. */
-export const SESSION_MARK = 'use 6433';
+/** How long a client counts as one that needs a session. It is long gone by the time that somebody asks. */
+export const NEED_LASTS: Milliseconds = 3_600_000;
 
-/** A client of a pooled endpoint that needs a session. `application` is one of `DUMP_TOOLS`, or `SESSION_MARK`. */
+/** A pooled client that needs a session. `application` is one of `DUMP_TOOLS`. With 0.7.0, any other means LISTEN or a lock. */
 export interface PooledTool {
   readonly user: string;
   readonly database: string;
@@ -33,3 +35,23 @@ export interface SessionUse {
   readonly application: string;
   readonly feature: SessionFeature;
 }
+
+/** A role that has used such a feature, according to pg_stat_statements. */
+export interface KeptState {
+  readonly user: string;
+  readonly database: string;
+  /** The reset has found a `setting` or a `listen`. An `advisory-lock` may have been taken on any connection. */
+  readonly feature: SessionFeature;
+  /** The time since a checkup last found that the count had changed. */
+  readonly age: Milliseconds;
+}
+
+/** A database of PostgreSQL to which a host's PgBouncers have a pool that shares its backends. */
+export interface PooledDatabase {
+  readonly database: string;
+  /** The roles that have also had sessions in it. */
+  readonly sessionUsers: readonly string[];
+}
+
+export const MOST_POOLED_DATABASES = 100;
+export const MOST_SESSION_USERS = 10;

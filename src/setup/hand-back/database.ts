@@ -1,3 +1,4 @@
+import { STATISTICS_FUNCTION } from '../../adapters/postgres/roles/statistics-function.js';
 import { join } from 'node:path';
 import { describeError, hasCode } from '../../domain/errors.js';
 import { PAUSABLE, Pauses } from '../../adapters/postgres/archive/archive-pauses.js';
@@ -78,7 +79,7 @@ export async function dropOwnRoles({ system, secrets, note }: Tidying): Promise<
       note(`${what} stays: ${describeError(error)}`);
     }
   };
-  const functions = 'pgcm.served_clients(), pgcm.clients(), pgcm.client_rules(), pgcm.timeline_history()';
+  const functions = `pgcm.served_clients(), pgcm.clients(), pgcm.client_rules(), pgcm.timeline_history(), ${STATISTICS_FUNCTION}`;
   await drop('The schema pgcm', `DROP FUNCTION IF EXISTS ${functions}; DROP SCHEMA IF EXISTS pgcm`);
   // Earlier releases did not note whether a server that they took over already had the role `replicator`.
   const isOwn = secrets.takeover !== undefined || secrets.place.dataDirectory.endsWith('/pgcm');

@@ -86,8 +86,10 @@ export const superviseRounds = {
 
 /** `pgcm proxy`. It also probes the primary (probe-interval), and rehearses (`proxyPace`). */
 export const proxyRounds = {
-  /** One snapshot shows waiting clients, readers of standbys, and pools at their limit. Looks for clients that need a session. */
+  /** One snapshot shows waiting clients, readers of standbys, and pools at their limit. Looks for clients that need a session, and for outdated pools. */
   pools: 1_000,
+  /** Lists the pools that PgBouncer remembers, including unused ones. A new pool that is in use is listed at once. */
+  knownPools: 10_000,
   /** Compares the session and read-only endpoints with the route. */
   endpoints: 1_000,
   /** Only while etcd and the probe of the primary leave a health check in doubt: tries the servers of each endpoint. */

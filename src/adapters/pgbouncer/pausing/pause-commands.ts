@@ -1,5 +1,6 @@
 import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import type { Bouncer, PauseScope } from '../../../domain/routing/bouncer.js';
+import type { Wishes } from '../../../domain/routing/overrides.js';
 import { inLanes } from '../../../util/tasks/lanes.js';
 import { runWithDeadline, sleep, withLinkedSignal } from '../../../util/time/deadline.js';
 import { until } from '../../../util/time/until.js';
@@ -30,6 +31,12 @@ const DRAIN_CHECK_INTERVAL = 5;
 
 /** With this default_pool_size, a pool that has a server connection opens no other. */
 export const NO_GROWTH = '1';
+
+/** default_pool_size does not stop a pool with a size of its own. */
+export const noGrowth = ({ hasOwnSizes }: { readonly hasOwnSizes: boolean }): Wishes => ({
+  default_pool_size: NO_GROWTH,
+  ...(hasOwnSizes && { max_user_connections: NO_GROWTH }),
+});
 
 const never = new AbortController().signal;
 
@@ -117,12 +124,10 @@ export class PauseCommands {
   }
 
   async untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    // default_pool_size does not stop a pool with a size of its own.
-    const ofRoles = this.#bouncer.poolReader.hasOwnSizes && { max_user_connections: NO_GROWTH };
     await this.#logins.briefly(async () => {
       await Promise.all([
         this.#bouncer.waker.suspend(never),
-        this.#bouncer.overrides.declare('pool-growth', { default_pool_size: NO_GROWTH, ...ofRoles }, never),
+        this.#bouncer.overrides.declare('pool-growth', noGrowth(this.#bouncer.poolReader), never),
       ]);
     }, signal);
     await this.#logins.untilServers((all) => {

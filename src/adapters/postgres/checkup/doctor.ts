@@ -16,6 +16,7 @@ import { SharedQuestions } from '../../../util/tasks/shared-questions.js';
 import type { PostgresOptions } from '../client/connection.js';
 import { hasUncheckedRewind } from '../data/rewind-label.js';
 import { LeftoverSearch } from './leftovers.js';
+import { KeptStateCounts } from './kept-state.js';
 import { checkServer } from './server-checkup.js';
 import { hostSupplies } from './supplies.js';
 import { unloggedTables } from './unlogged.js';
@@ -39,6 +40,7 @@ export class PostgresDoctor implements Doctor {
   /** A call to a hanging disk blocks one of Node's few threads. So no call begins before the last one has ended. */
   readonly #questions = new SharedQuestions();
   readonly #search = new LeftoverSearch();
+  readonly #keptState = new KeptStateCounts();
 
   constructor(options: DoctorOptions) {
     this.#options = options;
@@ -59,7 +61,7 @@ export class PostgresDoctor implements Doctor {
     const ask = <T>(what: string, work: (on: AbortSignal) => Promise<T>): Promise<T> =>
       runWithDeadline(what, timeout, signal, (on) => this.#questions.ask(what, on, work));
     const asking = ask('the checkup of PostgreSQL', async (on) =>
-      checkServer(await login(on), runsPostgres, on),
+      checkServer(await login(on), runsPostgres, on, this.#keptState),
     );
     const measure = async (): Promise<readonly [readonly Disk[], readonly Supply[]]> => {
       if (dataDirectory === undefined) return [[], []];

@@ -16,6 +16,7 @@ import { missingHugePages } from './huge-pages.js';
 import { hbaErrors, identErrors, readFileSettings, type FileSettings } from './config-errors.js';
 import { connectionSlots } from './connection-slots.js';
 import { closedAddresses, contradictions, missingFiles, nextSettings, slotConflicts } from './next-start.js';
+import { KeptStateCounts } from './kept-state.js';
 import { sessionUses } from './session-uses.js';
 import { comparableSettings } from './settings.js';
 import { nextLibraries } from '../process/program-copy.js';
@@ -57,6 +58,7 @@ export function checkServer(
   options: PostgresOptions,
   isChild: boolean,
   signal: AbortSignal,
+  keptState: KeptStateCounts = new KeptStateCounts(),
 ): Promise<ServerAnswer> {
   return withConnection(options, options.timeout, signal, async (connection) => {
     const denied: string[] = [];
@@ -100,6 +102,7 @@ export function checkServer(
       accessRules: hba?.length === 0 ? await accessRules(connection) : [],
       logins: await remoteLogins(connection),
       sessionUses: await sessionUses(connection),
+      keptState: await keptState.read(connection),
       checksumFailures: await checksumFailures(connection),
       blockers: (await ifAllowed('pg_locks', lockBlockers(connection))) ?? [],
       replayBlockers: (await ifAllowed('pg_locks', replayBlockers(connection))) ?? [],

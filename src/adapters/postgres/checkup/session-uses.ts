@@ -11,7 +11,7 @@ const HARMFUL = String.raw`(search_path|schema|role|authorization|characteristic
 
 /**
  * PostgreSQL shows only the last statement of a backend. So on a busy pool, only locks and running tools are certain.
- * Where PgBouncer runs `sessionReset`, that is always the last statement, and `PooledWatch` finds its mark instead.
+ * Where PgBouncer runs `sessionReset`, that is always the last statement, and `KeptStateCounts` finds the role instead.
  */
 const USES = String.raw`
   SELECT * FROM (

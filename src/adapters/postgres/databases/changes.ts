@@ -170,3 +170,9 @@ export function retireLogin(session: Session, name: string): Promise<boolean> {
     return true;
   });
 }
+
+/** Gives the database's row a new version and no new value. Each proxy then renews its pools: see roles/login-marks.ts. */
+export async function markAsChanged(session: Session, database: string): Promise<void> {
+  await session.query(WRITING);
+  await session.query(`ALTER DATABASE ${quoteName(database)}`);
+}

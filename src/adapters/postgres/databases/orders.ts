@@ -3,7 +3,7 @@ import { whyNoServiceName } from '../../../domain/cluster/services.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { causeOf, withConnection, type PostgresOptions, type Session } from '../client/connection.js';
 import { quoteText } from '../settings/settings.js';
-import { admitService, createService, retireLogin, rotateLogin } from './changes.js';
+import { admitService, createService, markAsChanged, retireLogin, rotateLogin } from './changes.js';
 import { planRetirement } from './plans.js';
 import { survey, surveyRoles } from './survey.js';
 
@@ -35,6 +35,7 @@ export const databaseOrder = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('rotate'), role, login, by, entry }),
   z.object({ kind: z.literal('retire'), role, by }),
   z.object({ kind: z.literal('disconnect'), role }),
+  z.object({ kind: z.literal('renew'), database: role }),
 ]);
 
 export type DatabaseOrder = z.infer<typeof databaseOrder>;
@@ -78,6 +79,9 @@ export async function carryOut(
         return null;
       case 'retire':
         if (await retireLogin(session, order.role)) await record(order.by, `database retire ${order.role}`);
+        return null;
+      case 'renew':
+        await markAsChanged(session, order.database);
         return null;
     }
   };

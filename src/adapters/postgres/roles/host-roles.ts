@@ -12,6 +12,7 @@ import { quoteText } from '../settings/settings.js';
 import { edit } from '../settings/spec-files.js';
 import { CREATE_RULES_FUNCTION } from './rules-function.js';
 import { SERVED_CLIENTS } from './served-clients.js';
+import { ofStatistics, STATISTICS_STATE } from './statistics-function.js';
 
 /** Each proxy asks the primary every second. Its role cannot turn the log off by itself. A write would still be logged. */
 export const quietSettings = (role: string): string => `
@@ -43,7 +44,8 @@ const SERVER = `
      FROM pg_proc WHERE oid = to_regprocedure('pgcm.client_rules()')) AS rules_lack_settings,
     (SELECT prosrc = ${quoteText(SERVED_CLIENTS)} AND ${HAS_FUNCTION_SETTINGS}
        AND has_function_privilege(to_regrole('${PROXY_ROLE}'), oid, 'EXECUTE')
-     FROM pg_proc WHERE oid = to_regprocedure('pgcm.served_clients()')) AS has_filter`;
+     FROM pg_proc WHERE oid = to_regprocedure('pgcm.served_clients()')) AS has_filter,
+    ${STATISTICS_STATE}`;
 
 /** The list comes as bytes, which do not depend on the encoding of the database. */
 const ROLES = `
@@ -158,6 +160,7 @@ function ofGroup(server: Row, { isSharedClosed }: HostLogins): readonly RoleChan
   };
   return [
     ...(server['has_filter'] === true ? [] : [{ what: 'create pgcm.served_clients()', sql: CREATE_FILTER }]),
+    ...ofStatistics(server),
     ...(server['rules_lack_settings'] === true ? [pinning] : []),
     ...((isSharedClosed || !isShared) && server['is_unfiltered'] === true ? [hiding] : []),
     ...(isSharedClosed && (isShared || server['has_shared_password'] === true) ? [closing] : []),

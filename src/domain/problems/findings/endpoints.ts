@@ -1,4 +1,4 @@
-import type { SessionFeature, SessionUse } from '../../routing/session-use.js';
+import type { KeptState, PooledTool, SessionFeature, SessionUse } from '../../routing/session-use.js';
 import { findings } from '../catalogue.js';
 import type { ForeignText } from '../problem.js';
 import { some, type Names } from './phrases.js';
@@ -6,7 +6,8 @@ import { some, type Names } from './phrases.js';
 export const countSessions = (count: number): string => (count === 1 ? '1 session' : `${count} sessions`);
 
 type Listening = { listening: readonly { proxy: string; address: string }[] };
-type PooledClient = { user: string; database: string; application: string };
+/** The command that gives a client sessions, where the spec decides that. */
+type Cure = { command?: string };
 
 const places = ({ listening }: Listening): string =>
   some(listening.map(({ proxy, address }) => `${address} on ${proxy}`));
@@ -30,7 +31,18 @@ const whyShutOut = {
   other: 'the proxy has left it out',
 };
 
-const USE_SESSIONS = 'connect this client to the session endpoint, port 6433';
+/** What a client has lost to the reset. */
+const losses: Readonly<Partial<Record<SessionFeature, string>> & { other: string }> = {
+  setting:
+    'has recently used SET for its role, search path, isolation level or statement timeout. That ends with the transaction, so its next statements run with the defaults',
+  listen: 'has recently used LISTEN. That ends with the transaction, so it misses notifications',
+  'advisory-lock':
+    "has recently taken a session's advisory lock. That ends with the transaction, so others can take the lock",
+  other: 'has recently kept state in its connection. That ends with the transaction',
+};
+
+const toSessions = ({ command }: Cure): string =>
+  command === undefined ? 'connect this client to the session endpoint, port 6433' : `run: ${command}`;
 
 /** The three ways to connect. */
 // prettier-ignore
@@ -62,15 +74,16 @@ export const ofEndpoints = findings({
     },
   },
   'needs-session': {
-    'pooled-session-state': (v: PooledClient, proxy) => [`a pooled client on ${proxy} (role ${v.user}, database ${v.database}) has used LISTEN or a session's advisory lock in the last hour. Both end with the transaction, so it misses notifications, or others can take its lock`, USE_SESSIONS],
-    'pooled-tool': (v: PooledClient, proxy) => [`${v.application} (role ${v.user}, database ${v.database}) has used the pooled endpoint of ${proxy} in the last hour. Its settings do not last there, so a dump may be incomplete or impossible to restore`, USE_SESSIONS],
-    'pooled-session-feature': ({ user, database, application, feature, pid }: SessionUse) => {
+    'pooled-session-state': (v: Omit<KeptState, 'age'> & Cure) => [`a pooled client (role ${v.user}, database ${v.database}) ${losses[v.feature] ?? losses.other}`, toSessions(v)],
+    'lock-may-be-pooled': (v: Pick<KeptState, 'user' | 'database'> & Cure) => [`the role ${v.user} has recently taken a session's advisory lock in ${v.database}. It has both sessions and pooled clients there, and a pooled one loses the lock with its transaction`, `unless only sessions take such locks, ${toSessions(v)}`],
+    'pooled-tool': (v: PooledTool & Cure, proxy) => [`${v.application} (role ${v.user}, database ${v.database}) has used a pool of ${proxy} in the last hour. Its settings do not last there, so a dump may be incomplete or impossible to restore`, toSessions(v)],
+    'pooled-session-feature': ({ user, database, application, feature, pid, ...cure }: SessionUse & Cure) => {
       const isLock = feature === 'advisory-lock';
       // A lock stays on its connection, which another application of the same role may have used since.
       const name = application && `${isLock ? 'last ' : ''}application ${application}`;
       return [
         `a pooled client (role ${user}, database ${database}, ${name || 'no application name'}) ${harms[feature]}`,
-        USE_SESSIONS + (isLock ? `; to free the lock, run: SELECT pg_terminate_backend(${pid})` : ''),
+        toSessions(cure) + (isLock ? `; to free the lock, run: SELECT pg_terminate_backend(${pid})` : ''),
       ];
     },
   },

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { quote } from '../../../../domain/address.js';
+import { MOST_POOLED_DATABASES, MOST_SESSION_USERS } from '../../../../domain/routing/session-use.js';
 import { shutOutReasons } from '../../../../domain/routing/client-names.js';
 import { PgcmError } from '../../../../domain/errors.js';
 import { events } from '../../../../domain/events.js';
@@ -189,11 +190,23 @@ export const proxyState = new StoredRecord<ProxyState>(
           database: text(256, 'The name of the database in PgBouncer.'),
           application: text(
             256,
-            'A program such as `pg_dump`, or `use 6433` for LISTEN or an advisory lock.',
+            'A program such as `pg_dump`. With 0.7.0, `use 6433` means LISTEN or an advisory lock.',
           ),
         }),
         10,
         'The pooled clients that have needed a session in the last hour. Absent if there are none.',
+      ).optional(),
+      pooled_databases: list(
+        object({
+          database: text(256, 'The name of the database in PostgreSQL.'),
+          session_users: list(
+            text(256, 'a role'),
+            MOST_SESSION_USERS,
+            'The roles that have also had sessions in it.',
+          ),
+        }),
+        MOST_POOLED_DATABASES,
+        'The databases for which a PgBouncer has a pool that shares its backends. Absent if there are none.',
       ).optional(),
       most_pooled: count(
         'How many connections to PostgreSQL the present pools can take. Absent if that is unknown.',

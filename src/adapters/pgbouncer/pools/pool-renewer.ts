@@ -1,0 +1,111 @@
+import type { Bouncer } from '../../../domain/routing/bouncer.js';
+import type { KnownPool, PoolRenewer } from '../../../domain/routing/renewal.js';
+import { monotonic } from '../../../util/time/clock.js';
+import { sleep } from '../../../util/time/deadline.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { quoted, type ConsoleClient, type ConsoleRow } from '../console-connection.js';
+import { isLogin } from '../pausing/login-wait.js';
+import { noGrowth } from '../pausing/pause-commands.js';
+
+interface Renewable extends Pick<Bouncer, 'pools' | 'overrides' | 'setting'> {
+  readonly poolReader: { readonly hasOwnSizes: boolean };
+}
+
+const CHECK_INTERVAL: Milliseconds = 2;
+const LONGEST_WAIT: Milliseconds = 250;
+
+/** If a login begins just before the RECONNECT after all, the next one follows at once. */
+const shortRetry = (usual: string): string => String(Math.min(Number(usual), 0.001));
+
+/** The console's buffer for an argument, in bytes. */
+const LONGEST_ARGUMENT = 63;
+
+const never = new AbortController().signal;
+
+const isReplication = ({ replication = 'none' }: ConsoleRow): boolean => replication !== 'none';
+
+/**
+ * Only RECONNECT makes a pool forget the settings of its first login. It also interrupts the logins of its database, after
+ * which PgBouncer refuses statements. So it is sent in a moment without logins, while the pools cannot grow. See "Failed
+ * logins during a pause" in docs/developers/architecture.md.
+ */
+export class PgBouncerRenewer implements PoolRenewer {
+  readonly #bouncer: Renewable;
+  readonly #console: Pick<ConsoleClient, 'ask'>;
+
+  constructor(bouncer: Renewable, console: Pick<ConsoleClient, 'ask'>) {
+    this.#bouncer = bouncer;
+    this.#console = console;
+  }
+
+  async known(signal: AbortSignal): Promise<readonly KnownPool[]> {
+    const pools = await this.#bouncer.pools(signal, 'all');
+    const rows = pools.length === 0 ? [] : await this.#console.ask('SHOW DATABASES', signal);
+    const databases = new Map(rows.map(({ name, database }) => [name, String(database)]));
+    return pools.map(({ database: name, user, poolMode }) => ({
+      name,
+      database: databases.get(name) ?? name,
+      user,
+      isPooled: poolMode !== 'session',
+    }));
+  }
+
+  async preparing(signal: AbortSignal): Promise<readonly KnownPool[]> {
+    const servers = (await this.#servers(signal)).filter((row) => Number(row['prepared_statements']) > 0);
+    if (servers.length === 0) return [];
+    return (await this.known(signal)).filter(
+      (pool) =>
+        pool.isPooled && servers.some(({ database, user }) => database === pool.name && user === pool.user),
+    );
+  }
+
+  async renew(names: readonly string[], signal: AbortSignal): Promise<readonly string[]> {
+    const { overrides, poolReader } = this.#bouncer;
+    const closesSessions = await this.#closesSessions(signal);
+    const isInTheWay = (server: ConsoleRow): boolean =>
+      isLogin(server) || isReplication(server) || (closesSessions && Boolean(server['link']));
+    const left = new Set(names);
+    const nextQuiet = async (before: Milliseconds): Promise<string | undefined> => {
+      while (left.size > 0 && monotonic() < before) {
+        const busy = new Set(
+          (await this.#servers(signal)).filter(isInTheWay).map(({ database }) => database),
+        );
+        const quiet = left.values().find((name) => (canBeNamed(name) ? !busy.has(name) : busy.size === 0));
+        if (quiet !== undefined) return quiet;
+        await sleep(CHECK_INTERVAL, signal);
+      }
+      return undefined;
+    };
+    // An obstacle that lasts must not keep the pools small in every round.
+    if ((await nextQuiet(monotonic() + LONGEST_WAIT)) === undefined) return [];
+    try {
+      await overrides.declare('renewal', { ...noGrowth(poolReader), server_login_retry: shortRetry }, signal);
+      const end = monotonic() + LONGEST_WAIT;
+      for (let name = await nextQuiet(end); name !== undefined; name = await nextQuiet(end)) {
+        await this.#console.ask(canBeNamed(name) ? `RECONNECT ${quoted(name)}` : 'RECONNECT', signal);
+        left.delete(name);
+      }
+    } finally {
+      await overrides.withdraw('renewal', never);
+    }
+    return names.filter((name) => !left.has(name));
+  }
+
+  /** server_fast_close would end each session that RECONNECT marks. After a move, it stays on until it is withdrawn here. */
+  async #closesSessions(signal: AbortSignal): Promise<boolean> {
+    const { overrides } = this.#bouncer;
+    if (overrides.stateOf('outdated-sessions') !== 'none') {
+      const isClosing = (await this.#servers(signal)).some((row) => Number(row['close_needed']) > 0);
+      if (!isClosing || (await this.#bouncer.setting('server_fast_close', signal)) === '0')
+        await overrides.withdraw('outdated-sessions', signal);
+    }
+    if ((await this.#bouncer.setting('server_fast_close', signal)) === '0') return false;
+    return (await this.#bouncer.pools(signal)).some(({ poolMode }) => poolMode === 'session');
+  }
+
+  #servers(signal: AbortSignal): Promise<readonly ConsoleRow[]> {
+    return this.#console.ask('SHOW SERVERS', signal);
+  }
+}
+
+const canBeNamed = (name: string): boolean => Buffer.byteLength(quoted(name)) <= LONGEST_ARGUMENT;

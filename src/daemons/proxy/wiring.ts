@@ -45,6 +45,7 @@ type PassedOn =
   | 'listen'
   | 'outputs'
   | 'clients'
+  | 'logins'
   | 'paths'
   | 'holdMemory'
   | 'isRestarting'

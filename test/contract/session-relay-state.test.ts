@@ -15,6 +15,8 @@ interface Case {
   readonly run: readonly Request[];
   /** What the superuser runs between those statements and the move. */
   readonly meanwhile?: string;
+  /** Code that the superuser creates after the login, and before those statements. */
+  readonly later?: string;
 }
 
 const plpgsql = (name: string, body: string, returns = 'void'): string =>
@@ -22,6 +24,12 @@ const plpgsql = (name: string, body: string, returns = 'void'): string =>
 const DYNAMIC = plpgsql('dynamic(s text)', 'EXECUTE s');
 const DYNAMIC_TRIGGER = `CREATE TABLE t (s text); ${plpgsql('fire()', 'EXECUTE NEW.s; RETURN NEW', 'trigger')}
   CREATE TRIGGER fire BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION fire();`;
+const trigger = (body: string): string => `CREATE TABLE t (s text); CREATE TABLE t_2027 (s text);
+  GRANT ALL ON t, t_2027 TO app; ${plpgsql('fire()', `${body}; RETURN NEW`, 'trigger')}
+  CREATE TRIGGER fire BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION fire();`;
+const INSERT = "INSERT INTO t VALUES ('2027')";
+const SET_X = 'SET app.x = 1';
+const LONG_NAME = `app.${'x'.repeat(70)}`;
 const X = "SELECT current_setting('app' || '.x', true)";
 const PADDING = `/* ${'-'.repeat(65_520)} */`;
 
@@ -74,6 +82,119 @@ const carried: Readonly<Record<string, Case & { readonly ask: readonly Request[]
     ask: [X, 'SELECT current_user', 'RESET ALL; RESET ROLE', X, 'SHOW work_mem', 'SELECT current_user'],
   },
   'a custom setting between comments and quotes': { run: ['SET/**/SESSION "App" -- a\n . X TO 1'], ask: [X] },
+  'custom settings whose names begin like a keyword': {
+    run: ['SET session.user_id = 1', 'SET local.x = 2', 'SET SESSION session.y = 3'],
+    ask: ['SHOW session.user_id', 'SHOW local.x', 'SHOW session.y'],
+  },
+  'a custom setting whose name PostgreSQL cuts short': {
+    run: [`SET ${LONG_NAME} = 1`],
+    ask: [`SELECT current_setting('app' || '${LONG_NAME.slice(3, 67)}', true)`],
+  },
+  'a custom setting behind a nested comment': { run: ['SET /* /* */ */ app.x = 1'], ask: [X] },
+  'a custom setting behind a long gap': { run: [`SET app${' '.repeat(70_000)}.x = 1`], ask: [X] },
+  'a custom setting behind literals of each kind': {
+    run: [`SELECT '\\', E'\\''\n'\\'', $a$ $$ ' $a$ AS "'", 1 AS a$$; SET app.x = 1; -- '`],
+    ask: [X],
+  },
+  'a custom setting that a view sets': {
+    schema: "CREATE VIEW v AS SELECT set_config('app.x', '1', false); GRANT ALL ON v TO app",
+    run: ['TABLE v'],
+    ask: [X],
+  },
+  'a custom setting that EXECUTE sets from a template': {
+    run: ["DO $$ BEGIN EXECUTE format('SET app.x = %L', 1); END $$"],
+    ask: [X],
+  },
+  'a session whose data looks like code': {
+    run: [
+      `SELECT 'Steps:\nSet "café" up;\nload ''it''; do $1; U&"x"', 'set_config(k), setseed', $$create function; execute$$`,
+      `SELECT ${Array.from({ length: 1_100 }, (_, at) => `'Please reset it${at}.now'`).join()}`,
+      `SELECT count(*) FROM (VALUES ${Array.from({ length: 20_000 }, () => "(1, ';set é')").join()}) AS v`,
+      `CREATE TYPE pair AS (b int); CREATE TABLE t (a pair, "é" int); UPDATE t SET a.b = 1; UPDATE t\nSET "é" = 1`,
+    ],
+    ask: ['SELECT 1'],
+  },
+  'what drivers and frameworks send': {
+    run: [
+      "SET client_min_messages TO 'warning'; SET standard_conforming_strings = on; SET intervalstyle = iso_8601",
+      `SET SESSION timezone TO 'UTC'; SET NAMES 'utf8'; SET extra_float_digits = 3; SET search_path TO "$user", public`,
+      extended("SELECT set_config('TimeZone', $1, false), current_setting($2)", ['Asia/Tokyo', 'jit']),
+      extended('SELECT set_config(CAST($1 AS text), $2, false)', ['app.x', 'v'.repeat(70_000)]),
+      extended(
+        "SELECT set_config('role', $1, true), set_config($2, $3, true)",
+        ['tenant', 'request.jwt', '{}'],
+        'p',
+      ),
+      extended("SELECT 'active'::text", [], 'q'),
+      "BEGIN; SET LOCAL timezone = 'UTC'",
+      'COMMIT',
+      "PREPARE r AS SELECT ';'",
+      `CREATE FUNCTION pg_temp.f() RETURNS void AS $f$ BEGIN NULL; EXCEPTION WHEN unique_violation THEN NULL; END $f$
+        LANGUAGE plpgsql; SELECT pg_temp.f(); DROP FUNCTION pg_temp.f()`,
+    ],
+    ask: ["SELECT md5(current_setting('app.x'))", 'SHOW request.jwt', rerun('q'), 'EXECUTE r'],
+  },
+  'a session whose driver has closed many statements that set a bound name': {
+    run: Array.from({ length: 11 }, (_, round) => [
+      ...Array.from({ length: 100 }, (__, at) => [
+        wire.parse(`p${round}_${at}`, "SELECT set_config($1, '1', true)"),
+        wire.close(`p${round}_${at}`),
+      ]).flat(),
+      wire.sync,
+    ]),
+    ask: ['SELECT 1'],
+  },
+  'a session that sets computed names for one transaction, with row security': {
+    schema: `CREATE TABLE t AS SELECT 'a' AS s; GRANT ALL ON t TO app; ALTER TABLE t ENABLE ROW LEVEL SECURITY;
+      CREATE POLICY own ON t USING (s = current_setting('jwt.user'))`,
+    run: [
+      extended('SELECT set_config(el->>0, el->>1, true) FROM json_array_elements($1) AS el', [
+        '[["jwt.user", "a"]]',
+      ]),
+    ],
+    ask: ['SELECT count(*) FROM t'],
+  },
+  ...Object.fromEntries(
+    [
+      "EXECUTE format('INSERT INTO %I.%I (s) SELECT ($1).%I', TG_TABLE_SCHEMA, 't_' || NEW.s, 's') USING NEW",
+      "EXECUTE 'INSERT INTO ' || quote_ident('t_' || NEW.s) || ' VALUES (' || quote_nullable(NEW.s) || ')'",
+      "DECLARE q text; BEGIN q := format('INSERT INTO %I VALUES (%L)', 't_2027', NEW.s); EXECUTE q; END",
+      "RAISE NOTICE 'cannot execute'; -- do not execute\n NULL",
+    ].map((body) => [
+      `a session that has fired the trigger ${body}`,
+      { schema: trigger(body), run: [INSERT], ask: [INSERT, 'SELECT count(*) FROM t_2027'] },
+    ]),
+  ),
+  'a session that has run PL/pgSQL, but has named no table or view with opaque code': {
+    schema: `${DYNAMIC_TRIGGER} CREATE EXTENSION dblink; CREATE VIEW v AS SELECT dblink_get_connections()`,
+    run: ['DO $$ BEGIN END $$', "SELECT 't', 'v'"],
+    ask: ['SELECT 1'],
+  },
+  'a session beside handlers that cannot hide the loss of currval, or that it does not call': {
+    schema: `CREATE SEQUENCE s; GRANT ALL ON s TO app;
+      ${plpgsql('f()', "PERFORM nextval('s'); RETURN lastval(); EXCEPTION WHEN unique_violation THEN RETURN 0", 'int8')}
+      ${plpgsql('g()', 'RETURN lastval(); EXCEPTION WHEN OTHERS THEN RETURN 0', 'int8')}`,
+    run: ['SELECT f()'],
+    ask: ['SELECT f()'],
+  },
+  'a session with stale statements in its cache, which it replaces': {
+    run: [
+      'CREATE TABLE t (a int4); CREATE TABLE u ()',
+      [wire.parse('p', 'TABLE t'), wire.parse('q', 'SELECT 1'), wire.parse('r', 'TABLE u'), wire.sync],
+      'SET exit_on_error = on',
+    ],
+    meanwhile: 'ALTER TABLE t ALTER a TYPE float4; DROP TABLE u',
+    ask: [rerun('q'), 'DEALLOCATE r', [wire.close('p'), ...extended('SELECT 2', [], 'p')], rerun('p')],
+  },
+  'a session with a preloaded library that the relay knows': {
+    schema: "ALTER DATABASE DB SET session_preload_libraries = 'auto_explain'",
+    run: [],
+    ask: ['SHOW auto_explain.log_min_duration'],
+  },
+  'a session that has no setting of its own': {
+    run: [],
+    ask: ["SELECT count(*) FROM pg_settings WHERE source = 'session' AND name <> 'client_encoding'"],
+  },
   'a custom setting that exists, but is empty': { run: ['BEGIN; SET LOCAL app.x = 1; END'], ask: [X] },
   'a custom setting across two windows of a long text': {
     run: [`${PADDING} SET app.x = 1; ${PADDING}`],
@@ -191,8 +312,6 @@ const closed: Readonly<Record<string, Case & { readonly reason: ObstacleReason }
   },
   'a name in Unicode escapes': { run: ['SET U&"app\\002ex" = 1'], reason: 'unknown-setting' },
   'a name that is not ASCII': { run: ['SET app.ä = 1'], reason: 'unknown-setting' },
-  'a name behind a nested comment': { run: ['SET /* /* */ */ app.x = 1'], reason: 'unknown-setting' },
-  'a name behind a long gap': { run: [`SET app${' '.repeat(70_000)}.x = 1`], reason: 'unknown-setting' },
   'a name that EXECUTE passes': {
     run: ["PREPARE p AS SELECT set_config($1, '1', false)", "EXECUTE p('app.x')"],
     reason: 'unknown-setting',
@@ -225,7 +344,75 @@ const closed: Readonly<Record<string, Case & { readonly reason: ObstacleReason }
     reason: 'opaque-code',
   },
   'a DO block with EXECUTE': {
-    run: ["DO $$ BEGIN EXECUTE 'SE' || 'T app.x = 1'; END $$"],
+    run: ["DO $$ BEGIN EXECUTE lower('SE') || 'T app.x = 1'; END $$"],
+    reason: 'opaque-code',
+  },
+  ...Object.fromEntries(
+    [
+      "format('SET app.%I = 1', 'x')",
+      "format('%I app.x = 1', 'set')",
+      "format('SELECT %I(0.5)', 'setseed')",
+      "format('SELECT * FROM pg_catalog.%I(0.5)', 'setseed')",
+      "format('SELECT ($1).%I', 'setseed') USING 0.5::float8",
+      "format('DO %L', 'BEGIN SET app.x = 1; END')",
+      "format('SELECT 1 -- %L', E'\\n; SET app.x = 1 --')",
+      "format('SELECT ''%I''', '''; SET app.x = 1; SELECT ''')",
+      "format('%s', 'SET app.x = 1')",
+    ].map((sql) => [
+      `EXECUTE ${sql}`,
+      { run: [`DO $$ BEGIN EXECUTE ${sql}; END $$`], reason: 'opaque-code' as const },
+    ]),
+  ),
+  'a name that a template quotes': {
+    run: ["DO $$ BEGIN EXECUTE format('SELECT set_config(%L, %L, false)', 'app.x', 1); END $$"],
+    reason: 'unknown-setting',
+  },
+  'literals that the relay could misread': {
+    run: ['SET standard_conforming_strings = off', "SELECT '\\''; SET app.x = 1; -- '"],
+    reason: 'unknown-setting',
+  },
+  'a C function that has state, although it is declared immutable': {
+    schema: 'CREATE EXTENSION isn',
+    run: ['SELECT isn_weak(true)'],
+    reason: 'opaque-code',
+  },
+  "a seed among the database's defaults": {
+    schema: 'ALTER DATABASE DB SET seed = 0.5',
+    run: [],
+    reason: 'seed',
+  },
+  ...Object.fromEntries(
+    Object.entries({
+      'a view': ['CREATE VIEW u AS TABLE t', 'INSERT INTO u VALUES ($1)'],
+      'a parent': [
+        'CREATE TABLE u (s text) PARTITION BY LIST (s); ALTER TABLE u ATTACH PARTITION t DEFAULT',
+        'INSERT INTO u VALUES ($1)',
+      ],
+      'a foreign key': [
+        `CREATE TABLE u (s text UNIQUE); INSERT INTO u VALUES (''); INSERT INTO t VALUES ('');
+         ALTER TABLE t ADD FOREIGN KEY (s) REFERENCES u (s) ON UPDATE CASCADE;
+         CREATE TRIGGER again BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION fire()`,
+        'UPDATE u SET s = $1',
+      ],
+      'a template': [
+        plpgsql('f(n text, s text)', "EXECUTE format('INSERT INTO %I VALUES (%L)', n, s)"),
+        "SELECT f('t', $1)",
+      ],
+      'an unusual name': ['ALTER TABLE t RENAME TO "ä b"', 'INSERT INTO "ä b" VALUES ($1)'],
+    }).map(([way, [schema = '', sql = '']]) => [
+      `a trigger with EXECUTE, through ${way}`,
+      {
+        schema: DYNAMIC_TRIGGER + schema,
+        user: 'postgres',
+        run: [extended(sql, [SET_X])],
+        reason: 'opaque-code' as const,
+      },
+    ]),
+  ),
+  'a trigger with EXECUTE, on a table that was renamed after the login': {
+    schema: `${DYNAMIC_TRIGGER} GRANT ALL ON t TO app`,
+    later: 'ALTER TABLE t RENAME TO u',
+    run: [extended('INSERT INTO u VALUES ($1)', [SET_X])],
     reason: 'opaque-code',
   },
   'a DO block with escapes': { run: ["DO E'BEGIN \\x53ET app.x = 1; END'"], reason: 'opaque-code' },
@@ -249,7 +436,11 @@ const closed: Readonly<Record<string, Case & { readonly reason: ObstacleReason }
     meanwhile: 'DROP FUNCTION dynamic',
     reason: 'opaque-code',
   },
-  'such a function that is newer than the session': { run: [], meanwhile: DYNAMIC, reason: 'opaque-code' },
+  'such a function that is newer than the session': {
+    later: DYNAMIC,
+    run: [extended('SELECT dynamic($1)', [SET_X])],
+    reason: 'opaque-code',
+  },
   'such a function that the session has created and dropped': {
     run: [DYNAMIC, extended('SELECT dynamic($1)', ['SET app.x = 1']), 'DROP FUNCTION dynamic'],
     reason: 'opaque-code',
@@ -257,11 +448,6 @@ const closed: Readonly<Record<string, Case & { readonly reason: ObstacleReason }
   'a trigger with EXECUTE': {
     schema: `${DYNAMIC_TRIGGER} GRANT ALL ON t TO app`,
     run: [extended('INSERT INTO t VALUES ($1)', ['SET app.x = 1'])],
-    reason: 'opaque-code',
-  },
-  'a view with set_config': {
-    schema: "CREATE VIEW v AS SELECT set_config('app.x', '1', false); GRANT ALL ON v TO app",
-    run: ['TABLE v'],
     reason: 'opaque-code',
   },
   'a default with setseed': {
@@ -284,18 +470,8 @@ const closed: Readonly<Record<string, Case & { readonly reason: ObstacleReason }
     run: ['SELECT dblink_get_connections()'],
     reason: 'opaque-code',
   },
-  'a function that would hide the loss of currval': {
-    schema: plpgsql('f()', 'RETURN lastval(); EXCEPTION WHEN OTHERS THEN RETURN 0', 'int8'),
-    run: [],
-    reason: 'sequence-value',
-  },
   'a PREPARE that shares its text with another statement': {
     run: ['CREATE TABLE t ()', 'PREPARE p AS SELECT 1; INSERT INTO t DEFAULT VALUES'],
-    reason: 'prepared-statement',
-  },
-  'a statement whose columns have changed': {
-    run: ['CREATE TABLE t (a int4)', [wire.parse('p', 'TABLE t'), wire.sync]],
-    meanwhile: 'ALTER TABLE t ALTER a TYPE float4',
     reason: 'prepared-statement',
   },
   'a statement whose literal would now mean something else': {
@@ -312,6 +488,66 @@ const closed: Readonly<Record<string, Case & { readonly reason: ObstacleReason }
     run: ['SET ROLE former'],
     meanwhile: 'REVOKE former FROM app',
     reason: 'not-restored',
+  },
+};
+
+const CAUGHT = 'DO $$ BEGIN PERFORM lastval(); EXCEPTION WHEN OTHERS THEN NULL; END $$';
+const SEQUENCE = ['CREATE SEQUENCE s', "SELECT nextval('s')"];
+const UNSEEN = {
+  later: plpgsql('f()', `${SET_X}; PERFORM setseed(0.5)`),
+  run: ['SELECT f()'],
+  meanwhile: 'DROP FUNCTION f',
+};
+const STALE = {
+  run: ['CREATE TABLE t (a int4)', [wire.parse('p', 'TABLE t'), wire.sync]],
+  meanwhile: 'ALTER TABLE t ALTER a TYPE float4',
+};
+
+/** The session is carried, and ends at `ask`, whose answer could differ from that of a direct connection. */
+const closedLater: Readonly<
+  Record<string, Case & { readonly ask: Request; readonly reason: ObstacleReason }>
+> = {
+  lastval: { run: SEQUENCE, ask: 'SELECT lastval()', reason: 'sequence-value' },
+  currval: { run: SEQUENCE, ask: "SELECT currval('s')", reason: 'sequence-value' },
+  'a handler around lastval': { run: SEQUENCE, ask: CAUGHT, reason: 'sequence-value' },
+  'such a handler in a statement from before the move': {
+    run: [...SEQUENCE, [wire.parse('p', CAUGHT), wire.sync]],
+    ask: rerun('p'),
+    reason: 'prepared-statement',
+  },
+  'such a handler in a function': {
+    schema: plpgsql('f()', 'RETURN lastval(); EXCEPTION WHEN OTHERS THEN RETURN 0', 'int8'),
+    run: SEQUENCE,
+    ask: 'SELECT f()',
+    reason: 'sequence-value',
+  },
+  'a handler around EXECUTE': {
+    schema: plpgsql('f(s text)', 'EXECUTE s; EXCEPTION WHEN OTHERS THEN NULL'),
+    run: SEQUENCE,
+    ask: extended('SELECT f($1)', ['SELECT lastval()']),
+    reason: 'sequence-value',
+  },
+  'a statement whose columns have changed': { ...STALE, ask: rerun('p'), reason: 'prepared-statement' },
+  'the same, through EXECUTE': { ...STALE, ask: 'EXECUTE p', reason: 'prepared-statement' },
+  'the setting of a function that the relay never saw': {
+    ...UNSEEN,
+    ask: 'SHOW app.x',
+    reason: 'unknown-setting',
+  },
+  'the same, by a computed name': { ...UNSEEN, ask: X, reason: 'unknown-setting' },
+  'the seed of such a function': { ...UNSEEN, ask: 'SELECT random()', reason: 'seed' },
+  "the setting of a column's default that the relay never saw": {
+    schema: `CREATE TABLE t (s text); GRANT ALL ON t TO app; CREATE FUNCTION f(text) RETURNS text RETURN current_setting($1, true)`,
+    later: "ALTER TABLE t ALTER s SET DEFAULT set_config('app.x', '1', false)",
+    run: ['INSERT INTO t DEFAULT VALUES'],
+    meanwhile: 'ALTER TABLE t ALTER s DROP DEFAULT',
+    ask: "SELECT f('app.x')",
+    reason: 'unknown-setting',
+  },
+  'the empty setting that a computed name has left': {
+    run: ["SELECT set_config('app' || '.x', '1', true)"],
+    ask: X,
+    reason: 'unknown-setting',
   },
 };
 
@@ -332,7 +568,9 @@ describe('the state of a relayed session', () => {
     const client = await (isDirect
       ? site.connectDirectly(one.user, database)
       : site.connect(one.user, database));
-    for (const request of ['SELECT 1', ...one.run]) {
+    await client.run('SELECT 1');
+    if (one.later !== undefined) await admin(one.later);
+    for (const request of one.run) {
       // Only messages of the extended protocol are meant to fail.
       if (typeof request === 'string') await client.run(request);
       else await client.value(request);
@@ -362,16 +600,29 @@ describe('the state of a relayed session', () => {
       assert.equal(site.lastClosed()?.reason, one.reason);
     });
 
-  const SEQUENCE = { run: ['CREATE SEQUENCE s', "SELECT nextval('s')"] };
-  const caught = 'DO $$ BEGIN PERFORM lastval(); EXCEPTION WHEN OTHERS THEN NULL; END $$';
-  for (const sql of ['SELECT lastval()', "SELECT currval('s')", caught])
-    it(`is closed as soon as it would miss the value of a sequence: ${sql}`, async () => {
-      const client = await begin(SEQUENCE);
+  for (const [name, one] of Object.entries(closedLater))
+    it(`is closed before it could notice a loss: ${name}`, async () => {
+      const client = await begin(one);
+      // A backend reports its counts when it ends.
+      const admins = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'postgres' AND datname ~ '^db'";
+      await eventually(async () => (await site.sql(admins)) === '0');
+      await site.move();
       await site.move();
       assert.equal(await client.value('SELECT 1'), '1');
-      assert.equal(await client.value(sql), 'closed');
-      assert.equal(site.lastClosed()?.reason, 'sequence-value');
+      assert.equal(await client.value(one.ask), 'closed');
+      assert.equal(site.lastClosed()?.reason, one.reason);
     });
+
+  it('logs in without a rollback in the statistics', async () => {
+    const rollbacks = `SELECT xact_rollback FROM pg_stat_database WHERE datname = 'db${count + 1}'`;
+    await begin({ run: [] });
+    for (let left = 5; left > 0; left -= 1) await (await site.connect('app', `db${count}`)).run('SELECT 1');
+    site.endClients();
+    await eventually(
+      async () => (await site.sql("SELECT count(*) FROM pg_stat_activity WHERE usename = 'app'")) === '0',
+    );
+    assert.equal(await site.sql(rollbacks), '0');
+  });
 
   it('is closed as soon as it would miss an unnamed statement that was too long to keep', async () => {
     const long = { run: [extended(`SELECT 1 ${PADDING}${PADDING}`)] };

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CarryObstacle } from '../../src/relay/obstacle.js';
 import { StateEvidence, WINDOW } from '../../src/relay/state/evidence.js';
+import { Lexer, type LexedStatement } from '../../src/relay/state/lexer.js';
 import { frame, Framer, int16, int32 } from '../../src/relay/wire/frames.js';
 import { Pipeline } from '../../src/relay/wire/pipeline.js';
 import { forAll, type Draw } from '../support/property.js';
@@ -110,6 +111,40 @@ describe('the framing of the relay', () => {
       assert.deepEqual([[...evidence.names], evidence.doubt], [['app.x'], undefined]);
     }));
 
+  it('finds the same code and literals however a text is cut', () =>
+    forAll(3_000, (draw) => {
+      const marks = [
+        "'",
+        "''",
+        "E'",
+        '"',
+        '\\',
+        '$$',
+        '$a$',
+        '$',
+        'a',
+        'e',
+        '--',
+        '-',
+        '/*',
+        '*/',
+        '*',
+        '\n',
+        ' ',
+        ';',
+      ];
+      const text = draw.many(25, () => draw.one(...marks)).join('');
+      const lex = (pieces: readonly Buffer[]): LexedStatement[] => {
+        const found: LexedStatement[] = [];
+        const lexer = new Lexer((one) => found.push(one));
+        for (const piece of pieces) lexer.push(String(piece), false);
+        lexer.push('', true);
+        return found;
+      };
+      const bytes = Buffer.from(text);
+      assert.deepEqual(lex([...chunksOf(draw, bytes, draw.one(1, 4))]), lex([bytes]), text);
+    }));
+
   // With a search that is worse than linear, these would outlast the limit of the file.
   for (const piece of [
     'set /*',
@@ -120,6 +155,10 @@ describe('the framing of the relay', () => {
     ';set /**/ ',
     'execute a',
     'set_config($',
+    'set_config((',
+    '$a',
+    "do '",
+    'do $$ execute format(',
   ])
     it(`keeps little of a long run of ${piece}`, () => {
       const text = Array.from({ length: 50_000 }, (_, at) => piece + String(at)).join('=,');

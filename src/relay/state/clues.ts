@@ -1,183 +1,213 @@
 /**
  * PostgreSQL cannot list a session's custom settings, nor tell whether it has a seed. This file finds what in a text
- * could have made such state. It ignores quoting, so it may find too much, and what it cannot read is a doubt.
+ * could make such state, or notice its loss. What it cannot read is a doubt.
  */
 import { CarryObstacle, type ObstacleReason } from '../obstacle.js';
+import { ANY_NAME, holesIn, namesOnlyData, templateOf } from './dynamic-sql.js';
+import { Lexer, type LexedStatement } from './lexer.js';
 
+export const MOST_NAMES = 1_000;
+/** PostgreSQL ignores the rest of a name. */
+export const LONGEST_NAME = 63;
 /** How far a construct may reach from its keyword. */
-export const REACH = 512;
-const MOST_PARAMETERS = 100;
+const REACH = 512;
+const DEEPEST = 4;
 
-/** Functions and settings that leave state which no query shows, or that run SQL from a string. */
-const HAZARDS: Readonly<Record<string, ObstacleReason>> = {
-  setseed: 'seed',
-  query_to_xml: 'opaque-code',
-  ts_stat: 'opaque-code',
-  ts_rewrite: 'opaque-code',
-  pg_backup_start: 'replication',
-  pg_start_backup: 'replication',
-  pg_replication_origin_session_setup: 'replication',
-  dynamic_library_path: 'library',
-  extension_control_path: 'library',
-  session_preload_libraries: 'library',
-};
+/** Functions and settings that leave state which no query shows, or that run SQL which no text shows. */
+const HAZARDS = new Map<string, ObstacleReason>([
+  ['setseed', 'seed'],
+  ['query_to_xml', 'opaque-code'],
+  ['ts_stat', 'opaque-code'],
+  ['ts_rewrite', 'opaque-code'],
+  ['pg_backup_start', 'replication'],
+  ['pg_start_backup', 'replication'],
+  ['pg_replication_origin_session_setup', 'replication'],
+]);
+/** pg_settings hides the last three from most roles. */
+const HAZARDOUS_SETTINGS =
+  /^(?:(seed)|dynamic_library_path|extension_control_path|session_preload_libraries)$/;
 
-/** The beginnings of the names of the built-in functions that are clues. */
-export const TELLING_FUNCTIONS = [...Object.keys(HAZARDS), 'set_config', 'currval', 'lastval'].join('|');
+/** The names of the built-in functions that are clues. */
+export const TELLING_FUNCTIONS = `(?:${[...HAZARDS.keys()].join('|')}|set_config|current_setting|currval|lastval|random(?:_normal)?|array_s(?:ample|huffle)|(?:table|schema|database)_to_xml)(?:_and_xmlschema)?`;
+const COMMANDS = '(?:re)?set|show|do|load|execute|prepare|exception|function|procedure';
 
+/** A text without a match has no clue. `UPDATE t SET a =` is too common to be one. */
+export const ANY_CLUE = `u&|(?<![a-z_])(?:${TELLING_FUNCTIONS}|(?!(?<=^update [\\w."]+ )set [\\w"]+ =)(?:${COMMANDS}))(?!\\w)`;
 const KEYWORDS = new RegExp(
-  `(?<![a-z_])(?:${TELLING_FUNCTIONS}|u&"|(?:(?:re)?set|current_setting|do|load|execute|prepare|exception|language|function|procedure)(?!\\w))`,
-  'gi',
+  `(?<![\\w$])(?:u&(?=["'])|${TELLING_FUNCTIONS}(?![\\w$])|(?<![."])(?:${COMMANDS})(?![\\w$]))`,
+  'g',
 );
 
-/** Space and comments. A nested comment does not match, and so ends in a doubt. */
-const GAP = String.raw`(?:[\t-\r ]|--[^\n\r]*[\n\r]|/\*(?:(?!/\*|\*/)[^])*\*/)*`;
-const PART = String.raw`(?:[\w$\x80-\xff]+|"[^"]*")`;
-const pattern = (source: string): RegExp => new RegExp(source.replaceAll(' ', GAP), 'i');
+const PART = String.raw`(?:[\w$\x80-\uffff]+|"[^"]*")`;
+const SETTING = new RegExp(String.raw`^ ?(?:(?:session|local)(?: (?!\.)|(?=")))?(${PART}(?: ?\. ?${PART})*)`);
+const ARGUMENT =
+  /^"? ?\( ?(?:cast ?\( ?(?=\S+ as ))?(?:'(\d+)'|\$(\d+))(?: ?:: ?(?:text|varchar)| as (?:text|varchar) ?\))? ?[,)]/;
+const IS_LOCAL = /^"? ?\((?:[^()]|\([^()]*\))*, ?true ?\)/;
+const AT_START = /(?:^|\b(?:begin|then|else|loop) )$/;
+const ROUTINE =
+  /(?:^|\b(?:begin|then|else|loop) )(?:do ?(?:'|language\b)|create (?:or replace )?(?:function|procedure)\b)/;
+/** The conditions that include the error of currval. */
+const CATCHES = /\b(?:when|or) "?(?:others|object_not_in_prerequisite_state|sqlstate)\b/;
+// oxlint-disable-next-line no-control-regex
+const WORDS = /[\w$\x01\x80-\uffff]+|"[^"]*"/g;
 
-const SETTING = pattern(String.raw`^ (?:(?:session|local)\b )?(${PART}(?: \. ${PART})*)? \.? `);
-const ARGUMENT = pattern(String.raw`^"? \( (?:'([\w$.]*)'|\$(\d+)) (?::: (?:text|varchar) )?[,)]`);
-const DOLLAR_BODY = pattern(String.raw`^ (?:language ['"]?\w+['"]? )?\$`);
-const NEXT = pattern('^ ');
-const COMMENTS = new RegExp(GAP, 'g');
-const BEFORE_STATEMENT = /(?:^|[;\n\r$]|\*\/|begin|then|else|loop)[ \t\f\v]*$/i;
-const TRIGGER_OR_GRANT = /^\s+(?:on\s|(?:function|procedure)\s+[\w."]+\()/i;
-
-/** PostgreSQL prints a stored `SELECT set_config(...)` with `AS set_config`. */
-const isAlias = (before: string, after: string): boolean =>
-  before.endsWith(' AS ') && /^(?:[;,)]|\s+\w)/.test(after);
-
-/** Equal for all spellings of a name. It is empty for one that may be anything. */
-export const beginningOf = (name: string): string => /^\w{0,12}/.exec(name)?.[0].toLowerCase() ?? '';
+/** Equal for all spellings of a name. All unusual names share one. */
+export function keyOf(name: string): string {
+  if (name.includes(ANY_NAME)) return ANY_NAME;
+  return /^[\w$]+$/.test(name) ? name.slice(0, LONGEST_NAME).toLowerCase() : '?';
+}
 
 export class Clues {
-  /** The custom settings that it may set. */
-  names: string[] = [];
+  doubt: CarryObstacle | undefined;
+  /** The custom settings that it may set, and those that it reads. */
+  readonly sets = new Set<string>();
+  readonly reads = new Set<string>();
   /** The numbers of the parameters that name a setting. */
-  parameters: number[] = [];
-  prepares = false;
-  /** What follows each EXECUTE, as `beginningOf` gives it. */
-  executed: string[] = [];
+  readonly parameters = new Set<number>();
+  /** The keys of the prepared statements that it executes, and of all names in it. */
+  readonly executed = new Set<string>();
+  readonly words = new Set<string>();
+  /** Whether it sets a computed name for one transaction. That leaves an empty setting, or a seed. */
+  setsAnyLocally = false;
+  readsAny = false;
+  readsRandom = false;
   readsSequence = false;
   catches = false;
-  #executes = false;
-  /** Whether it has a DO block, or creates a routine. */
-  #hasBody = false;
-  #hasOtherLanguage = false;
-  #doubt: CarryObstacle | undefined;
-  readonly #isRoutine: boolean;
+  prepares = false;
+  readonly #watched: ReadonlySet<string> | undefined;
+  readonly #lexer = new Lexer((statement) => this.#read(statement, 0));
+  /** In a body that is not quoted, $1 is no parameter of a Bind. */
+  #hasRoutine = false;
+  #previous: LexedStatement | undefined;
 
-  /** @param isRoutine whether the text is the body of a routine, in which EXECUTE runs a string */
-  constructor(isRoutine = false) {
-    this.#isRoutine = isRoutine;
+  /** @param watched the only keys that `words` gets */
+  constructor(watched?: ReadonlySet<string>) {
+    this.#watched = watched;
   }
 
-  get isCode(): boolean {
-    return this.#isRoutine || this.#hasBody;
-  }
-
-  get doubt(): CarryObstacle | undefined {
-    if (this.#doubt !== undefined) return this.#doubt;
-    if (this.isCode && this.#executes) return new CarryObstacle('opaque-code', 'EXECUTE');
-    if (this.#hasBody && this.#hasOtherLanguage) return new CarryObstacle('opaque-code', 'LANGUAGE');
-    const isIndirect = this.parameters.length > 0 && (this.isCode || this.prepares);
-    return isIndirect ? new CarryObstacle('unknown-setting') : undefined;
-  }
-
-  /** Reads the keywords that begin from `from`, and before `to`. */
-  scan(text: string, from = 0, to = text.length): this {
-    KEYWORDS.lastIndex = from;
-    for (let found; (found = KEYWORDS.exec(text)) !== null && found.index < to;) {
-      const [start, end] = [found.index, KEYWORDS.lastIndex];
-      this.#read(
-        found[0].toLowerCase(),
-        text.slice(Math.max(0, start - 32), start),
-        text.slice(end, end + REACH),
-      );
-    }
+  /** Reads a piece of a client's text. */
+  push(text: string, isLast: boolean): this {
+    this.#lexer.push(text, isLast);
+    if (this.#lexer.hasFailed) this.#suspect('unknown-setting');
     return this;
   }
 
-  /** Notes the name of a setting that may be set. */
-  name(name: string): void {
-    if (name.toLowerCase() === 'seed') this.#suspect('seed');
-    else if (/^[\w$]+(?:\.[\w$]+)+$/.test(name)) this.names.push(name.toLowerCase());
-    else if (name.includes('.') && /[\x80-\xff]/.test(name)) this.#suspect('unknown-setting');
+  /** Reads the body of a routine, in which EXECUTE runs a string. */
+  body(text: string | undefined, depth = 1, check?: (code: string) => void): this {
+    this.#previous = undefined;
+    if (text === undefined || depth > DEEPEST) this.#suspect('opaque-code');
+    else
+      new Lexer((statement) => {
+        check?.(statement.code);
+        this.#read(statement, depth);
+        this.#previous = statement;
+      }).push(text, true);
+    return this;
   }
 
-  #read(word: string, before: string, after: string): void {
-    switch (word) {
-      case 'set':
-      case 'reset': {
-        this.#readSet(word, before, after);
-        return;
-      }
-      case 'set_config':
-      case 'current_setting': {
-        const [call, name, parameter] = ARGUMENT.exec(after) ?? [];
-        if (name !== undefined) this.name(name);
-        else if (word === 'current_setting' || isAlias(before, after)) return;
-        else if (call === undefined || this.parameters.length > MOST_PARAMETERS)
-          this.#suspect('unknown-setting');
-        else if (!this.parameters.includes(Number(parameter))) this.parameters.push(Number(parameter));
-        return;
-      }
-      case 'do':
-      case 'load':
-        if (!BEFORE_STATEMENT.test(before)) return;
-        if (word === 'do' && DOLLAR_BODY.test(after)) this.#hasBody = true;
-        // Escapes in a quoted body could hide any word. A quote before a comma or the like only ends a literal.
-        else if (isHidden(NEXT, after, /^(?:e?'(?![,):;])|u&|\$|language\b)/i))
-          this.#suspect(word === 'do' ? 'opaque-code' : 'library', word.toUpperCase());
-        return;
-      case 'function':
-      case 'procedure':
-        this.#hasBody ||= /(?:create|replace|\*\/|^)\s*$/i.test(before);
-        return;
-      case 'language':
-        this.#hasOtherLanguage ||= !/^\s*['"]?(?:plpgsql|sql)\b/i.test(after);
-        return;
-      case 'execute':
-        if (TRIGGER_OR_GRANT.test(after)) return;
-        this.#executes = true;
-        this.executed.push(beginningOf(after.replace(/^[\t-\r ]*"?/, '')));
-        return;
-      case 'prepare':
-        this.prepares = true;
-        return;
-      case 'exception':
-        this.catches ||= !/\braise +$/i.test(before);
-        return;
-      case 'currval':
-      case 'lastval':
-        this.readsSequence = true;
-        return;
-      default: {
-        this.#suspect(HAZARDS[word] ?? 'unknown-setting', word);
-        return;
+  /** Notes the name of a setting. */
+  name(name: string, list = this.sets): void {
+    const lower = name.toLowerCase();
+    const hazard = list === this.sets ? HAZARDOUS_SETTINGS.exec(lower) : null;
+    if (hazard !== null) this.#suspect(hazard[1] === undefined ? 'library' : 'seed', lower);
+    else if (/^[\w$]+(?:\.[\w$]+)+$/.test(lower) && lower.length < REACH) this.#add(list, lower);
+    else if (/^\w*$/.test(lower)) return;
+    else if (list === this.sets) this.#suspect('unknown-setting');
+    else this.readsAny = true;
+  }
+
+  #read(statement: LexedStatement, depth: number): void {
+    const { code, literals } = statement;
+    const isRoutine = ROUTINE.test(code);
+    this.#hasRoutine ||= isRoutine;
+    if (this.#watched?.size !== 0)
+      for (const word of code.match(WORDS) ?? []) this.#word(keyOf(word.replaceAll('"', '')));
+    for (const { 0: word, index } of code.matchAll(KEYWORDS)) {
+      const after = code.slice(index + word.length, index + REACH);
+      const isFirst = AT_START.test(code.slice(Math.max(0, index - 8), index));
+      if (word === 'set' || word === 'reset' || word === 'show') this.#readSet(word, after, isFirst, depth);
+      else if (word === 'set_config' || word === 'current_setting')
+        this.#readCall(word, after, literals, this.#hasRoutine || depth > 0 || code.startsWith('prepare'));
+      else if (word === 'execute') this.#readExecute(statement, index, depth);
+      else if (word === 'load' && isFirst && /^ ?'/.test(after)) this.#suspect('library', 'LOAD');
+      else if (word === 'prepare') this.prepares = true;
+      else if (word === 'currval' || word === 'lastval') this.readsSequence = true;
+      else if (/^(?:random|array_)/.test(word)) this.readsRandom = true;
+      else if (/^(?:table|schema|database)_/.test(word)) this.#word(ANY_NAME);
+      else if (word === 'u&') this.#suspect('unknown-setting');
+      else {
+        const hazard = HAZARDS.get(word.replace('_and_xmlschema', ''));
+        if (hazard !== undefined) this.#suspect(hazard, word);
       }
     }
+    this.catches ||= depth > 0 && CATCHES.test(code);
+    if (isRoutine) this.#readRoutine(statement, depth);
   }
 
-  #readSet(word: string, before: string, after: string): void {
-    const [read = '', name = ''] = SETTING.exec(after) ?? [];
-    const isAssigned = /^(?:=|to\b|from\b)/i.test(after.slice(read.length));
-    const isStatement = BEFORE_STATEMENT.test(before);
-    if (isStatement && (isHidden(SETTING, after, /^"/) || (!isAssigned && /[\x80-\xff]/.test(name))))
+  #readRoutine({ code, literals, isWhole }: LexedStatement, depth: number): void {
+    const languages = code.matchAll(/\blanguage ?(?:'(\d+)'|"?(\w+))/g);
+    const isKnown = languages.every(([, index, name]) =>
+      /^(?:plpgsql|sql)$/i.test(name ?? literals[Number(index)] ?? ''),
+    );
+    if (!isKnown || !isWhole) this.#suspect('opaque-code', 'LANGUAGE');
+    for (const literal of literals) this.body(literal, depth + 1);
+  }
+
+  #readSet(word: string, after: string, isFirst: boolean, depth: number): void {
+    const parts = SETTING.exec(after)?.[1]?.match(new RegExp(PART, 'g')) ?? [];
+    const name = parts.map((part) => part.replaceAll('"', '').slice(0, LONGEST_NAME)).join('.');
+    // Elsewhere, this is the column of an UPDATE, or a clause of ALTER that creates an empty setting.
+    if (!isFirst && (word === 'show' || !/^[\w$]+\.[\w$.]+$/.test(name))) return;
+    if (name.length > REACH / 2 || (depth > 0 && name === 'standard_conforming_strings'))
       this.#suspect('unknown-setting');
-    // Elsewhere, this is most often the column of an UPDATE.
-    if (isStatement || ((isAssigned || word === 'reset') && name.includes('.')))
-      this.name(name.replace(COMMENTS, '').replaceAll('"', ''));
+    this.name(name, word === 'show' ? this.reads : this.sets);
+  }
+
+  #readCall(word: string, after: string, literals: LexedStatement['literals'], isIndirect: boolean): void {
+    const [, index, parameter] = ARGUMENT.exec(after) ?? [];
+    const name = literals[Number(index)];
+    if (!/^"? ?\(/.test(after)) return;
+    if (name !== undefined) this.name(name, word === 'set_config' ? this.sets : this.reads);
+    else if (word === 'current_setting') this.readsAny = true;
+    else if (parameter !== undefined && !isIndirect) this.#add(this.parameters, Number(parameter));
+    else if (IS_LOCAL.test(after)) this.setsAnyLocally = true;
+    else this.#suspect('unknown-setting');
+  }
+
+  #readExecute({ code, literals }: LexedStatement, index: number, depth: number): void {
+    const after = code.slice(index + 'execute'.length, depth === 0 ? index + REACH : undefined);
+    if (/^ (?:on |(?:function|procedure) [\w."]+ ?\()/.test(after)) return;
+    if (depth === 0) {
+      this.#add(this.executed, keyOf(after.match(WORDS)?.[0].replaceAll('"', '') ?? ''));
+      return;
+    }
+    const sql = templateOf(after, literals) ?? (index === 0 ? this.#assigned(after) : undefined);
+    const hasRow = / using (?:new|old)(?:$|,| into)/.test(after);
+    let holes = holesIn(sql ?? '');
+    if (sql !== undefined)
+      this.body(sql, depth + 1, (one) => (holes -= namesOnlyData(one, hasRow) ? holesIn(one) : 0));
+    // Within quotes or a comment, quoted data is not safe.
+    if (sql === undefined || holes > 0) this.#suspect('opaque-code', 'EXECUTE');
+  }
+
+  /** The template in a variable that the statement right before this EXECUTE has set. */
+  #assigned(after: string): string | undefined {
+    const [, variable] = /^ (\w+)(?:$| into | using )/.exec(after) ?? [];
+    const { code = '', literals = [] } = this.#previous ?? {};
+    const [, target, value = ''] = /(?:^|\b(?:begin|then|else|loop) )(\w+) ?:=(.*)/.exec(code) ?? [];
+    return variable !== undefined && variable === target ? templateOf(value, literals) : undefined;
+  }
+
+  #word(key: string): void {
+    if (this.#watched?.has(key) !== false) this.words.add(key);
+  }
+
+  #add<Item>(list: Set<Item>, item: Item): void {
+    if (list.size < MOST_NAMES) list.add(item);
+    else this.#suspect('unknown-setting');
   }
 
   #suspect(reason: ObstacleReason, detail?: string): void {
-    this.#doubt ??= new CarryObstacle(reason, detail);
+    this.doubt ??= new CarryObstacle(reason, detail);
   }
-}
-
-/** Whether `known` is followed by `sign`, or by something that it could not read to its end. */
-function isHidden(known: RegExp, text: string, sign: RegExp): boolean {
-  const length = known.exec(text)?.[0].length ?? 0;
-  const rest = text.slice(length);
-  return length > REACH - 16 || /^(?:--|\/\*)/.test(rest) || sign.test(rest);
 }

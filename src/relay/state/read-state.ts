@@ -3,13 +3,13 @@ import { CarryObstacle, type ObstacleReason } from '../obstacle.js';
 import type { Backend, BackendRow } from '../wire/backend.js';
 import { frame } from '../wire/frames.js';
 import type { FirstLogin } from '../wire/login.js';
-import type { StateEvidence } from './evidence.js';
+import type { KeptStatement, StateEvidence } from './evidence.js';
+import { Lexer, type LexedStatement } from './lexer.js';
+import { IS_PRELOADED, IS_STATELESS } from './libraries.js';
 import * as ask from './questions.js';
-import { CODE_VERSION, ROUTINES_VERSION, STATELESS, type StoredCodeCache } from './stored-code.js';
+import { CODE_VERSION, RELATIONS_VERSION, ROUTINES_VERSION, type StoredCodeCache } from './stored-code.js';
 
-export interface CarriedStatement {
-  readonly name: string;
-  readonly text: string;
+export interface CarriedStatement extends KeptStatement {
   readonly isFromSql: boolean;
   /** The bodies of its ParameterDescription and its RowDescription. */
   readonly parameters: string;
@@ -24,7 +24,7 @@ export interface CarriedState {
   readonly encoding: string;
   readonly authorization: string | undefined;
   readonly role: string;
-  /** One setting of each loaded library that may have state. The next backend must have it from its start. */
+  /** One setting of each loaded library with hooks. The next backend must have it from its start. */
   readonly libraries: readonly string[];
   readonly statements: readonly CarriedStatement[];
   readonly unnamed: CarriedStatement | 'none' | 'lost';
@@ -37,18 +37,41 @@ export interface StateSource {
   readonly codes: StoredCodeCache;
 }
 
-const AT_LOGIN = ask.statement(`SELECT ${ROUTINES_VERSION},
-  (SELECT string_agg(setconfig::text, ' ' ORDER BY setdatabase, setrole) FROM pg_db_role_setting
-    WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
-    AND setrole IN (0, to_regrole(quote_ident(session_user))))`);
+const removals = (...catalogs: readonly string[]): string =>
+  `(SELECT sum(pg_stat_get_tuples_updated(one) + pg_stat_get_tuples_deleted(one))
+    FROM unnest('{${catalogs.join()}}'::regclass[]) AS one)`;
 
-/** Call this right after a login. `defaults` is what ALTER ROLE and ALTER DATABASE have set, and RESET goes back to. */
+/** PostgreSQL's counts of the versions of routines and views that were removed, and of other expressions. */
+const REMOVALS = `${removals('pg_proc', 'pg_rewrite')},
+  ${removals('pg_attrdef', 'pg_constraint', 'pg_policy', 'pg_trigger', 'pg_event_trigger', 'pg_operator', 'pg_cast')}`;
+/** In version 14, reading them would make each login wait for the collector. */
+const removalsOf = (backend: Backend): string =>
+  backend.parameters.get('server_version')?.startsWith('14') === true ? '0, NULL' : REMOVALS;
+const removalsAtLogin = new WeakMap<Backend, BackendRow>();
+
+/**
+ * Call this right after a login. `defaults` is what ALTER ROLE and ALTER DATABASE have set, and RESET goes back to. There
+ * is no unnamed statement yet, so one simple query will do.
+ */
 export async function readLogin(backend: Backend): Promise<{ version: string; defaults: string }> {
-  const [[version = '', defaults = ''] = []] = await ask.askCatalog(backend, AT_LOGIN);
+  const { results, error } = await backend.ask([
+    frame(
+      'Q',
+      `SET LOCAL statement_timeout = 0; ${ask.READ_COMMITTED}; SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL jit = off;
+      SET LOCAL client_encoding = 'SQL_ASCII'; SELECT ${ROUTINES_VERSION}, ARRAY(SELECT setconfig::text FROM pg_db_role_setting
+        WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+        AND setrole IN (0, to_regrole(quote_ident(session_user))) ORDER BY setdatabase, setrole), ${removalsOf(backend)}`,
+    ),
+  ]);
+  if (error !== undefined) throw new CarryObstacle('unreadable', error);
+  const [version = '', defaults = '', ...counts] = results.at(-1)?.[0] ?? [];
+  if (/\bseed=/.test(defaults)) throw new CarryObstacle('seed');
+  removalsAtLogin.set(backend, counts);
   return { version, defaults };
 }
 
 const NO_SUCH_STATEMENT = '26000';
+const MOST_STALE = 100;
 
 const IDENTITY = [ask.statement('SHOW role'), ask.statement('SHOW statement_timeout')];
 const AS_LOGIN_USER = ask.statement('SET LOCAL SESSION AUTHORIZATION DEFAULT');
@@ -70,9 +93,11 @@ const TIES: readonly (readonly [ObstacleReason, string])[] = [
   ['held-cursor', 'pg_cursor() WHERE is_holdable'],
   ['replication', 'pg_get_replication_slots() WHERE active_pid = pg_backend_pid()'],
 ];
-const FACTS = ask.statement(
-  `SELECT ${CODE_VERSION}, ${TIES.map(([, from]) => `EXISTS (SELECT FROM ${from})`).join()}`,
-);
+/** A standby does not count what it replays. */
+const facts = (version: string, backend: Backend): Buffer =>
+  ask.statement(`SELECT ${version}, ${removalsOf(backend)},
+    current_setting('track_counts')::bool AND NOT pg_is_in_recovery(),
+    ${TIES.map(([, from]) => `EXISTS (SELECT FROM ${from})`).join()}`);
 const STATEMENTS = ask.statement(`SELECT name, statement, from_sql FROM pg_prepared_statement()
   WHERE name <> '${ask.OWN_STATEMENT}' ORDER BY prepare_time`);
 const CUSTOM = "SELECT name, current_setting(name, true) FROM unnest(string_to_array($1, ' ')) AS name";
@@ -90,7 +115,10 @@ export async function readState(source: StateSource): Promise<CarriedState> {
     WITHOUT_ROLE,
     SETTINGS,
     ask.CATALOG_ONLY,
-    FACTS,
+    facts(
+      CODE_VERSION + (evidence.code?.hasOpaqueRelation === true ? ` || ${RELATIONS_VERSION}` : ''),
+      backend,
+    ),
     STATEMENTS,
     ask.statement(CUSTOM, names),
   ];
@@ -100,38 +128,46 @@ export async function readState(source: StateSource): Promise<CarriedState> {
     ...(isTimed ? [] : [ask.NO_TIMEOUT]),
   ];
   // Turning the timeout off hides whether the session has set it. So do that only if it strikes.
-  let answer = await ask.askAndUndo(backend, [...head(true), ...questions]);
+  let answer = await ask.askAside(backend, [...head(true), ...questions]);
   for (let tries = 0; answer.error === ask.QUERY_CANCELED && tries < 3; tries += 1)
-    answer = await ask.askAndUndo(backend, [...head(false), ...questions]);
+    answer = await ask.askAside(backend, [...head(false), ...questions]);
   if (answer.error !== undefined) throw new CarryObstacle('unreadable', answer.error);
-  const [role = '', timeout = ''] = answer.results.slice(2, 4).map(([row]) => row?.[0]);
-  const [settings = [], , [[version = '', ...ties] = []] = [], statements = [], values = []] =
-    answer.results.slice(-6);
+  const [role = '', timeout = ''] = answer.results.slice(1, 3).map(([row]) => row?.[0]);
+  const [
+    settings = [],
+    ,
+    [[version = '', routines, others, isCounted, ...ties] = []] = [],
+    statements = [],
+    values = [],
+  ] = answer.results.slice(-6);
 
   const [tie] = TIES[ties.indexOf('t')] ?? [];
   if (tie !== undefined) throw new CarryObstacle(tie);
-  const code = await codes.get(backend, login.database, version);
-  evidence.learn(code);
-  if (evidence.doubt !== undefined) throw evidence.doubt;
+  evidence.learn(await codes.get(backend, login.database, version));
+  const [firstRoutines, firstOthers] = removalsAtLogin.get(backend) ?? [];
+  const hasLostOthers = isCounted !== 't' || others === undefined || others !== firstOthers;
+  evidence.counted(
+    others === undefined ? undefined : Number(routines) - Number(firstRoutines),
+    hasLostOthers,
+  );
   const listed = new Set(settings.map(([name = '']) => name.toLowerCase()));
-  const implicit =
-    code.implicit ?? (listed.has('plpgsql.variable_conflict') ? code.implicitPlpgsql : undefined);
-  if (implicit !== undefined) throw new CarryObstacle('opaque-code', implicit);
-  if (code.hidesSequence !== undefined) throw new CarryObstacle('sequence-value', code.hidesSequence);
+  evidence.check(listed.has('plpgsql.variable_conflict'));
   const late = names === namesNow() ? undefined : ask.statement(CUSTOM, namesNow());
   const custom = late === undefined ? values : await ask.askCatalog(backend, late);
 
   const own = settings.filter(([name = '', , from]) => from === 'session' && !NOT_CARRIED.test(name));
   const libraries = new Map([...listed].map((name) => [name.slice(0, Math.max(0, name.indexOf('.'))), name]));
+  for (const prefix of libraries.keys()) {
+    if (prefix === '' || IS_STATELESS.test(prefix)) libraries.delete(prefix);
+    else if (!IS_PRELOADED.test(prefix)) throw new CarryObstacle('library', prefix);
+  }
   return {
     settings: recordOf(own.map(([name, value]) => [name, name === 'statement_timeout' ? timeout : value])),
     custom: recordOf(custom.filter(([name = '']) => !listed.has(name))),
     encoding: backend.parameters.get('client_encoding') ?? '',
     authorization,
     role,
-    libraries: [...libraries].flatMap(([prefix, name]) =>
-      prefix === '' || STATELESS.test(prefix) ? [] : name,
-    ),
+    libraries: [...libraries.values()],
     statements: await readStatements(source, statements),
     unnamed: await readUnnamed(source),
   };
@@ -143,36 +179,60 @@ function recordOf(rows: readonly BackendRow[]): Record<string, string> {
   );
 }
 
-const hasLiteral = (text: string): boolean => /['\x80-\xff]|\$\D/.test(text);
+function statementsIn(text: string): LexedStatement[] {
+  const all: LexedStatement[] = [];
+  new Lexer((one) => one.code === '' || all.push(one)).push(text, true);
+  return all;
+}
 
-/** Describe fails if a statement's result has changed since the client saw it, and that must not go unnoticed. */
+/** Whether it has a literal that may be a date, a time or an interval. */
+const hasTime = (text: string): boolean =>
+  statementsIn(text).some(({ literals }) =>
+    literals.some((one) => /\d|now|day|tomorrow|allballs/i.test(one ?? '0')),
+  );
+
+/**
+ * Describe fails if a statement has gone stale in a driver's cache, or belongs to another search_path. An empty statement
+ * then holds its name, so that the client can still close it.
+ */
 async function readStatements(source: StateSource, rows: readonly BackendRow[]): Promise<CarriedStatement[]> {
-  if (rows.length === 0) return [];
-  const describes = rows.map(([name = '']) => frame('D', `S${name}`));
-  const messages = [ask.NO_TIMEOUT, ask.UNCONVERTED, ask.SHORT_LOCKS, ...describes];
-  const { descriptions } = await ask.askAndUndo(source.backend, messages);
-  return rows.map(([name = '', text = '', fromSql], at) => {
-    const [parameters, columns] = descriptions.slice(2 * at, 2 * at + 2);
-    const isFromSql = fromSql === 't';
-    // PostgreSQL keeps the whole query string of a PREPARE. No other statement in it may run again.
-    const isAlone = !isFromSql || /^(?:\s|--.*\n|\/\*[^*/]*\*\/)*prepare\b[^;]*(?:;[;\s]*)?$/i.test(text);
-    const isChanged = source.evidence.literals.named && hasLiteral(text);
-    if (parameters === undefined || columns === undefined || !isAlone || isChanged)
-      throw new CarryObstacle('prepared-statement', name);
-    return { name, text, isFromSql, parameters, columns };
-  });
+  const statements: CarriedStatement[] = [];
+  for (let failures = 0; statements.length < rows.length;) {
+    const left = rows.slice(statements.length);
+    const describes = left.map(([name = '']) => frame('D', `S${name}`));
+    const messages = [...ask.MAY_FAIL, ask.UNCONVERTED, ...describes];
+    const { descriptions, error = '' } = await ask.askAside(source.backend, messages);
+    for (const [at, [name = '', text = '', fromSql]] of left.entries()) {
+      const [parameters, columns] = descriptions.slice(2 * at, 2 * at + 2);
+      if (parameters === undefined || columns === undefined) {
+        // Waits for locks would add up.
+        if (!/^(?:0A|22|3F|42)/.test(error) || ++failures > MOST_STALE)
+          throw new CarryObstacle('prepared-statement', name);
+        statements.push({ name, text: '', isFromSql: false, parameters: '\0\0', columns: '', isLost: true });
+        break;
+      }
+      const isFromSql = fromSql === 't';
+      // PostgreSQL keeps the whole query string of a PREPARE. No other statement in it may run again.
+      const isAlone = !isFromSql || statementsIn(text).length === 1;
+      if (!isAlone || (source.evidence.literals.named && hasTime(text)))
+        throw new CarryObstacle('prepared-statement', name);
+      statements.push({ name, text, isFromSql, parameters, columns, isLost: false });
+    }
+  }
+  return statements;
 }
 
 /** Most clients never use it again, so its loss is no obstacle yet. */
 async function readUnnamed({ backend, evidence }: StateSource): Promise<CarriedState['unnamed']> {
-  if (evidence.lost.unnamed) return 'lost';
+  if (evidence.isLost('')) return 'lost';
   if (evidence.unnamed === undefined) return 'none';
   const text = evidence.unnamed.text?.split('\0', 1)[0];
-  if (text === undefined || (evidence.literals.unnamed && hasLiteral(text))) return 'lost';
-  const answer = await ask.askAndUndo(backend, [ask.NO_TIMEOUT, ask.SHORT_LOCKS, frame('D', 'S')]);
+  if (text === undefined || (evidence.literals.unnamed && (hasTime(text) || /[\x80-\xff]/.test(text))))
+    return 'lost';
+  const answer = await ask.askAside(backend, [...ask.MAY_FAIL, frame('D', 'S')]);
   // A Parse that failed has dropped it.
   if (answer.error === NO_SUCH_STATEMENT) return 'none';
   const [parameters, columns] = answer.descriptions;
   if (parameters === undefined || columns === undefined) return 'lost';
-  return { name: '', text, isFromSql: false, parameters, columns };
+  return { name: '', text, isFromSql: false, parameters, columns, isLost: false };
 }

@@ -9,7 +9,7 @@ const { statement } = ask;
 
 /** It undoes what a login trigger has set. If the session still had that, it is in the state. */
 const BLANK = [
-  ask.BEGIN,
+  ...ask.BEGIN,
   statement('RESET ALL'),
   ask.NO_TIMEOUT,
   ask.UNCONVERTED,
@@ -57,7 +57,7 @@ export async function restoreState(
     set({ session_authorization: authorization, role }),
     ...statements.flatMap(prepare),
     set({ client_encoding: state.encoding, statement_timeout: timeout }),
-    statement('COMMIT'),
+    ask.COMMIT,
     ask.SYNC,
   ]);
   const [[[isStandby, library] = []] = [], ...others] = results.slice(BLANK.length);
@@ -68,6 +68,6 @@ export async function restoreState(
   const changed = statements.find((one, at) => !isAsBefore(one, descriptions.slice(2 * at, 2 * at + 2)));
   if (changed !== undefined) throw new CarryObstacle('prepared-statement', changed.name);
   if (typeof unnamed === 'string') return unnamed === 'none';
-  const parsed = await ask.askAndUndo(backend, [ask.NO_TIMEOUT, ask.SHORT_LOCKS, ...prepare(unnamed)]);
+  const parsed = await ask.askAside(backend, [...ask.MAY_FAIL, ...prepare(unnamed)]);
   return isAsBefore(unnamed, parsed.descriptions);
 }

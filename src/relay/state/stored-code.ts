@@ -1,136 +1,199 @@
-/** What the functions, views and triggers of a database can do to a session. */
+/** What the routines, views and tables of a database can do to a session. */
 import type { Backend, BackendRow } from '../wire/backend.js';
-import { Clues, TELLING_FUNCTIONS } from './clues.js';
-import { askCatalog, statement } from './questions.js';
-
-/** Libraries whose only state in a session is settings and caches. */
-export const STATELESS =
-  /(?:^|\/)(?:plpgsql|_int|amcheck|autoinc|bloom|btree_gi(?:n|st)|citext|cube|dict_(?:int|xsyn)|earthdistance|(?:file|postgres)_fdw|fuzzystrmatch|hstore|insert_username|lo|ltree|moddatetime|pageinspect|pg_(?:buffercache|freespacemap|prewarm|stat_statements|trgm|visibility)|pgcrypto|pgrowlocks|pgstattuple|postgis(?:-3)?|refint|seg|tsm_system_(?:rows|time)|unaccent|uuid-ossp|vector|hnsw|ivfflat)(?:\.so)?$/;
-
-/** Their functions run SQL from a string, although they are not volatile. */
-const RUNS_SQL = /\b(?:tablefunc|pgxml)\b/;
+import { ANY_CLUE, Clues, keyOf, TELLING_FUNCTIONS } from './clues.js';
+import { ANY_NAME } from './dynamic-sql.js';
+import { IS_PRELOADED, IS_STATELESS } from './libraries.js';
+import { askCatalogAll, statement } from './questions.js';
 
 const USERS = 'oid >= 16384';
-const changes = (catalog: string): string =>
-  `(SELECT concat(count(*), '.', sum(xmin::text::int8), ' ') FROM ${catalog} WHERE ${USERS})`;
+const changes = (rows: string): string =>
+  `(SELECT concat(count(*), '.', sum(xmin::text::int8), ' ') FROM ${rows})`;
 const newest = (catalog: string): string => `(SELECT max(oid) FROM ${catalog})`;
 
-/** Changes with every function and view. Each login asks for it, so it must be cheap. */
-export const ROUTINES_VERSION = `${changes('pg_proc')} || ${changes('pg_rewrite')}`;
+/** Changes with every routine. Each login asks for it, so it must be cheap. */
+export const ROUTINES_VERSION = changes(`pg_proc WHERE ${USERS}`);
 
-/** Also changes when a table begins to use a function. */
-export const CODE_VERSION = `concat_ws(' ', ${ROUTINES_VERSION} || ${changes('pg_policy')},
-  ${['pg_trigger', 'pg_attrdef', 'pg_constraint', 'pg_event_trigger', 'pg_operator', 'pg_cast'].map(newest).join()})`;
+/** Also changes when another object begins to use a function. */
+export const CODE_VERSION = `concat(${ROUTINES_VERSION}, ${[
+  changes(`pg_depend WHERE refclassid = 'pg_proc'::regclass AND refobjid >= 16384`),
+  ...['pg_rewrite', 'pg_policy'].map((catalog) => changes(`${catalog} WHERE ${USERS}`)),
+  ...['pg_trigger', 'pg_attrdef', 'pg_constraint', 'pg_operator', 'pg_cast'].map(newest),
+].join()})`;
 
+/** A relation can get another name or parent. This scans pg_class, so ask only if `hasOpaqueRelation`. */
+export const RELATIONS_VERSION = `${changes(`pg_class WHERE ${USERS}`)} || ${changes('pg_inherits')}`;
+
+/** A C function that declares itself pure, or that only the server can call. */
+const IS_PLUMBING = `(p.probin IS NOT NULL AND (p.provolatile = 'i'
+  OR p.proargtypes::oid[] && '{internal,cstring}'::regtype[]::oid[]))`;
+
+/** The last column says whether `row.name` can call it. */
+const ROUTINES = statement(`SELECT proname, concat(p.oid, '.', p.xmin), lanname, probin,
+    CASE WHEN prosqlbody IS NULL THEN prosrc ELSE pg_get_function_sqlbody(p.oid) END,
+    (SELECT string_agg('SET ' || split_part(one, '=', 1), ';') FROM unnest(proconfig) AS one),
+    ${IS_PLUMBING} AND EXISTS (SELECT FROM pg_proc WHERE proname = p.proname AND NOT ${USERS}),
+    pronargs - pronargdefaults <= 1 AND NOT ${IS_PLUMBING}
+      AND EXISTS (SELECT FROM pg_type WHERE oid = proargtypes[0] AND typtype IN ('c', 'p'))
+  FROM pg_proc AS p JOIN pg_language AS l ON l.oid = prolang
+  WHERE p.${USERS} AND prorettype <> 'language_handler'::regtype`);
+
+const funcid = (column: string): string => `':funcid ' || ${column}::oid || ' }'`;
+
+/** Each catalog with expressions, the relation that runs them, and their trees. */
 const EXPRESSIONS = [
-  ['pg_rewrite', 'ev_action::text || ev_qual::text'],
-  ['pg_attrdef', 'adbin'],
-  ['pg_constraint', 'conbin'],
-  ['pg_policy', 'concat(polqual, polwithcheck)'],
-  ['pg_trigger', 'tgqual'],
-  ['pg_type', 'typdefaultbin'],
-  ['pg_proc', 'proargdefaults'],
-  ['pg_operator', "':funcid ' || oprcode::oid || ' '"],
-  ['pg_cast', "':funcid ' || castfunc || ' '"],
-].map(([catalog = '', tree = '']) => `SELECT (${tree})::text FROM ${catalog} WHERE ${USERS}`);
+  ['pg_rewrite', 'ev_class', 'ev_action::text || ev_qual::text'],
+  ['pg_attrdef', 'adrelid', 'adbin'],
+  ['pg_constraint', 'conrelid', 'conbin'],
+  ['pg_policy', 'polrelid', 'concat(polqual, polwithcheck)'],
+  ['pg_trigger', 'tgrelid', 'tgqual'],
+  ['pg_type', '0', 'typdefaultbin'],
+  ['pg_proc', '0', 'proargdefaults'],
+  ['pg_operator', '0', funcid('oprcode')],
+  ['pg_cast', '0', funcid('castfunc')],
+] as const;
+const relation = (oid: string): string => `(SELECT relname FROM pg_class WHERE oid = ${oid})`;
 
 /**
- * Each routine, and whether another object runs it without its name in a statement. Validators do not count. pg_depend
- * omits built-in functions, so the second part looks for those in the stored expressions.
+ * The calls of telling built-in functions, which pg_depend omits, with the bytes of a constant first argument. It
+ * searches the trees, because pg_get_expr would wait for the lock of a table.
  */
-const ROUTINES = statement(`
-  SELECT proname, lanname, probin, provolatile,
-    CASE WHEN prosqlbody IS NULL THEN prosrc ELSE pg_get_function_sqlbody(p.oid) END,
-    (SELECT string_agg(split_part(one, '=', 1), ' ') FROM unnest(proconfig) AS one),
-    EXISTS (SELECT FROM pg_depend WHERE refclassid = 'pg_proc'::regclass AND refobjid = p.oid AND deptype <> 'e'
-      AND classid <> 'pg_language'::regclass
-      AND (classid, prorettype) <> ('pg_foreign_data_wrapper'::regclass, 'void'::regtype)
-      AND (classid <> 'pg_proc'::regclass OR objid IN (SELECT oid FROM pg_proc WHERE ${USERS}
-        AND (prosqlbody IS NULL OR proargdefaults IS NOT NULL))))
-  FROM pg_proc AS p JOIN pg_language AS l ON l.oid = prolang
-  WHERE p.${USERS} AND prorettype <> 'language_handler'::regtype
-  UNION ALL
-  SELECT proname, 'sql', NULL, 'v', proname, NULL, true FROM pg_proc WHERE oid IN (
-    SELECT (regexp_matches(tree, (SELECT ':funcid (' || string_agg(oid::text, '|') || ') ' FROM pg_proc
-      WHERE oid < 16384 AND proname ~ '^(${TELLING_FUNCTIONS})'), 'g'))[1]::oid
-    FROM (${EXPRESSIONS.join(' UNION ALL ')} UNION ALL SELECT concat(':funcid ', aggtransfn::oid, ' :funcid ',
-      aggfinalfn::oid, ' ') FROM pg_aggregate WHERE aggfnoid::${USERS}) AS trees (tree))`);
+const BUILT_IN_CALLS = statement(`SELECT DISTINCT ${relation('owner')}, found[1]::oid::regproc, found[2]
+  FROM (${EXPRESSIONS.map(([from, owner, tree]) => `SELECT ${owner}::oid, (${tree})::text FROM ${from} WHERE ${USERS}`).join(' UNION ALL ')}
+    UNION ALL SELECT 0, ${funcid('aggtransfn')} || ${funcid('aggfinalfn')} FROM pg_aggregate WHERE aggfnoid::${USERS}
+  ) AS trees (owner, tree), regexp_matches(tree, (SELECT ':funcid (' || string_agg(oid::text, '|')
+    || ') [^{}]*(?:[{]CONST :consttype 25 [^{}]*[[] ([-0-9 ]*) ])?'
+    FROM pg_proc WHERE NOT ${USERS} AND proname ~ '^${TELLING_FUNCTIONS}$'), 'g') AS found`);
 
-interface Routine {
-  readonly name: string;
-  readonly language: string;
-  readonly text: string;
-  readonly clues: Clues;
-  readonly isImplicit: boolean;
-  readonly isOpaque: boolean;
-}
+/**
+ * Which relation or routine can run which other. Without a user, it is an operator, a type, an event trigger or the
+ * like. Validators do not count. A foreign key can cascade.
+ */
+const USES = statement(`
+  SELECT coalesce(${relation('owner')}, (SELECT proname FROM pg_proc WHERE oid = objid AND classid = tableoid)),
+    owner <> 0, coalesce(p.proname, ${relation('refobjid')})
+  FROM pg_depend LEFT JOIN pg_proc AS p ON (p.tableoid, p.oid) = (refclassid, refobjid),
+    coalesce(CASE classid ${EXPRESSIONS.slice(0, 5)
+      .map(
+        ([from, owner]) => `WHEN '${from}'::regclass THEN (SELECT ${owner} FROM ${from} WHERE oid = objid)`,
+      )
+      .join(' ')} END, 0) AS owner
+  WHERE refobjid >= 16384 AND deptype <> 'e' AND (
+    refclassid = 'pg_class'::regclass AND classid IN ('pg_rewrite'::regclass, 'pg_policy'::regclass)
+    OR refclassid = 'pg_proc'::regclass AND classid <> 'pg_language'::regclass AND (owner <> 0 OR NOT ${IS_PLUMBING})
+      AND (classid, prorettype) <> ('pg_foreign_data_wrapper'::regclass, 'void'::regtype))
+  UNION SELECT ${relation('inhparent')}, true, ${relation('inhrelid')} FROM pg_inherits
+  UNION SELECT ${relation('confrelid')}, true, ${relation('conrelid')} FROM pg_constraint WHERE contype = 'f'`);
+
+/** The key of what any statement can run without naming it. */
+export const IMPLICIT = '';
+
+/** The keys of all that can lead to some code, each with the name of that code. */
+export type Reach = ReadonlyMap<string, string>;
+
+/** What a move can leave behind without closing the session. */
+export type Loss = 'sequence' | 'setting' | 'seed' | 'statement';
 
 export interface StoredCode {
   /** The custom settings that it names. */
   readonly names: ReadonlySet<string>;
-  /** The routines that can leave state which the relay cannot read, and their callers. */
-  readonly opaque: ReadonlySet<string>;
-  /** Finds one of `opaque` in a text. */
-  readonly calls: RegExp | undefined;
-  /** An opaque routine that a statement can run without naming it. One in PL/pgSQL loads that library first. */
-  readonly implicit: string | undefined;
-  readonly implicitPlpgsql: string | undefined;
+  /** One entry for each version of a routine. */
+  readonly versions: ReadonlySet<string>;
+  /** Code that can leave state which the relay cannot read. That in PL/pgSQL has to load its library first. */
+  readonly opaque: Reach;
+  readonly opaquePlpgsql: Reach;
+  readonly setsAnyLocally: Reach;
+  /** Code that would notice each kind of loss without an error that the relay sees. */
+  readonly notices: Readonly<Record<Loss, Reach>>;
   readonly readsSequence: boolean;
-  /** A routine that can catch the error of currval or lastval. */
-  readonly hidesSequence: string | undefined;
+  readonly hasOpaqueRelation: boolean;
+  /** All keys of the above. */
+  readonly watched: ReadonlySet<string>;
+  /** A text without a match has no clue, and names nothing that is watched. */
+  readonly sieve: RegExp;
+}
+
+interface Piece {
+  readonly key: string;
+  readonly name: string;
+  readonly language: string;
+  readonly clues: Clues;
+  readonly isOpaque: boolean;
 }
 
 function routineOf([
   name = '',
+  ,
   language = '',
   library = '',
-  volatility,
   text = '',
-  settings,
-  used,
-]: BackendRow): Routine {
-  const clues = new Clues(true).scan(text);
-  for (const setting of settings?.split(' ') ?? []) clues.name(setting);
-  const isReadable = ['sql', 'plpgsql', 'internal'].includes(language);
+  clauses,
+  isOverload,
+]: BackendRow): Piece {
+  const clues = new Clues().body(clauses ?? '');
+  const isSql = language === 'sql' || language === 'plpgsql';
+  if (isSql) clues.body(text);
   const isHarmless =
-    language === 'c' && (volatility === 'v' ? STATELESS.test(library) : !RUNS_SQL.test(library));
-  const isOpaque = isReadable ? clues.doubt !== undefined : !isHarmless;
-  // A client can write any other name in ways that a search would miss.
-  const isImplicit = used === 't' || !/^[ !#-~]+$/.test(name);
-  return { name: name.toLowerCase(), language, text, clues, isImplicit, isOpaque };
-}
-
-function anyOf(names: ReadonlySet<string>): RegExp | undefined {
-  // PostgreSQL cuts a longer name to 63 bytes.
-  const words = [...names].map((name) => RegExp.escape(name) + (name.length < 63 ? '(?!\\w)' : ''));
-  return words.length === 0 ? undefined : new RegExp(`(?<![a-z_])(?:${words.join('|')})`, 'i');
-}
-
-function withCallers(all: readonly Routine[], isWanted: (routine: Routine) => boolean): readonly Routine[] {
-  const found = new Set<Routine>();
-  for (let added = all.filter(isWanted); added.length > 0;) {
-    for (const routine of added) found.add(routine);
-    const calls = anyOf(new Set(added.map(({ name }) => name)));
-    added = all.filter((one) => !found.has(one) && one.language !== 'c' && calls?.test(one.text) === true);
-  }
-  return [...found];
-}
-
-function summarize(rows: readonly BackendRow[]): StoredCode {
-  const all = rows.map(routineOf);
-  const opaque = withCallers(all, ({ isOpaque }) => isOpaque);
-  const implicit = opaque.filter(({ isImplicit }) => isImplicit);
-  const readers = withCallers(all, ({ clues }) => clues.readsSequence);
-  const catchers = readers.some(({ isImplicit }) => isImplicit) ? all : readers;
-  const names = new Set(opaque.map(({ name }) => name));
+    language === 'internal'
+      ? !new RegExp(`^(?:show_config|drandom|${TELLING_FUNCTIONS})`).test(text)
+      : language === 'c' && (IS_STATELESS.test(library) || IS_PRELOADED.test(library) || isOverload === 't');
   return {
-    names: new Set(all.flatMap(({ clues }) => clues.names)),
-    opaque: names,
-    calls: anyOf(names),
-    implicit: implicit.find(({ language }) => language !== 'plpgsql')?.name,
-    implicitPlpgsql: implicit.find(({ language }) => language === 'plpgsql')?.name,
-    readsSequence: readers.length > 0,
-    hidesSequence: catchers.find(({ clues }) => clues.catches)?.name,
+    key: keyOf(name),
+    name,
+    language,
+    clues,
+    isOpaque: clues.doubt !== undefined || !(isSql || isHarmless),
+  };
+}
+
+function callOf([owner, call = '', bytes]: BackendRow): Piece {
+  const name = call.replace('pg_catalog.', '');
+  // The first four bytes are the length.
+  const argument = Buffer.from(bytes?.split(' ').slice(4).map(Number) ?? []).toString('latin1');
+  const clues = new Clues().body(`${name}(${/^[\w$.]+$/.test(argument) ? `'${argument}'` : 'computed'})`);
+  const key = owner === undefined ? IMPLICIT : keyOf(owner);
+  return { key, name: owner ?? name, language: 'sql', clues, isOpaque: clues.doubt !== undefined };
+}
+
+function summarize([routines = [], calls = [], uses = []]: readonly BackendRow[][]): StoredCode {
+  const pieces = [...routines.map(routineOf), ...calls.map(callOf)];
+  const users = new Map<string, string[]>();
+  const link = (used: string, user: string): unknown => users.getOrInsert(used, []).push(user);
+  for (const { key, clues } of pieces) for (const word of clues.words) link(word, key);
+  for (const [name = '', ...rest] of routines) if (rest.at(-1) === 't') link(keyOf(name), ANY_NAME);
+  for (const [owner] of calls) if (owner !== undefined) link(keyOf(owner), ANY_NAME);
+  for (const [user, isRelation, used = ''] of uses) {
+    link(keyOf(used), user === undefined ? IMPLICIT : keyOf(user));
+    if (isRelation === 't') link(keyOf(user ?? ''), ANY_NAME);
+  }
+  const reach = (isWanted: (piece: Piece) => boolean): Reach => {
+    const found = new Map(pieces.filter(isWanted).map(({ key, name }) => [key, name]));
+    for (const [key, name] of found) for (const user of users.get(key) ?? []) found.getOrInsert(user, name);
+    return found;
+  };
+  const readers = reach(({ clues, isOpaque }) => clues.readsSequence || isOpaque);
+  const mayRead = (key: string): boolean => readers.has(key) || readers.has(IMPLICIT);
+  const opaque = reach(({ isOpaque, language }) => isOpaque && language !== 'plpgsql');
+  const opaquePlpgsql = reach(({ isOpaque, language }) => isOpaque && language === 'plpgsql');
+  const setsAnyLocally = reach(({ clues }) => clues.setsAnyLocally);
+  const notices = {
+    sequence: reach(
+      ({ key, clues, isOpaque, language }) =>
+        (clues.catches && mayRead(key)) || (isOpaque && !['sql', 'plpgsql', 'c'].includes(language)),
+    ),
+    setting: reach(({ clues, isOpaque }) => clues.readsAny || isOpaque),
+    seed: reach(({ clues, isOpaque }) => clues.readsRandom || isOpaque),
+    statement: reach(({ isOpaque }) => isOpaque),
+  };
+  const watched = new Set([setsAnyLocally, ...Object.values(notices)].flatMap((one) => [...one.keys()]));
+  const words = [...watched].filter((key) => key !== IMPLICIT && key !== ANY_NAME);
+  const isSlow = watched.has('?') || words.length > 200;
+  return {
+    names: new Set(pieces.flatMap(({ clues }) => [...clues.sets, ...clues.reads])),
+    versions: new Set(routines.map(([, version = '']) => version)),
+    ...{ opaque, opaquePlpgsql, setsAnyLocally, notices, watched },
+    readsSequence: pieces.some(({ clues }) => clues.readsSequence),
+    hasOpaqueRelation: opaque.has(ANY_NAME) || opaquePlpgsql.has(ANY_NAME),
+    sieve: new RegExp(isSlow ? '' : [ANY_CLUE, ...words.map((word) => RegExp.escape(word))].join('|'), 'i'),
   };
 }
 
@@ -149,7 +212,7 @@ export class StoredCodeCache {
     // Another session's failure says nothing about this one.
     const shared = known?.version.startsWith(version) && (await known.code.catch(() => undefined));
     if (shared) return shared;
-    const code = askCatalog(backend, ROUTINES).then(summarize);
+    const code = askCatalogAll(backend, ROUTINES, BUILT_IN_CALLS, USES).then(summarize);
     this.#entries.set(key, { version, code });
     return code;
   }

@@ -119,10 +119,10 @@ export function fieldsOf(body: Buffer): ReadonlyMap<string, string> {
   return new Map(stringsIn(body).map((field) => [field.slice(0, 1), field.slice(1)]));
 }
 
-/** The list of values at `from` in a DataRow or a Bind. @throws RangeError if it is incomplete */
-export function valuesAt(body: Buffer, from: number): (string | undefined)[] {
+/** The first values of the list at `from` in a DataRow or a Bind. @throws RangeError if they are incomplete */
+export function valuesAt(body: Buffer, from: number, most = Infinity): (string | undefined)[] {
   let at = from + 2;
-  return Array.from({ length: body.readUInt16BE(from) }, () => {
+  return Array.from({ length: Math.min(most, body.readUInt16BE(from)) }, () => {
     const length = body.readInt32BE(at);
     at += 4 + Math.max(0, length);
     if (at > body.length) throw new RangeError('a value is longer than its message');

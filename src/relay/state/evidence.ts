@@ -89,8 +89,8 @@ export class StateEvidence {
    * Takes PostgreSQL's count of what has been removed since this backend's login. Code that came and went between two
    * readings may have left state, but is no longer there to use it.
    */
-  counted(routines: number | undefined, hasLostOthers: boolean): void {
-    const isUnseen = routines !== undefined && (routines > this.#knownRemovals || routines < 0);
+  counted(routines: number, hasLostOthers: boolean): void {
+    const isUnseen = routines > this.#knownRemovals || routines < 0;
     if (isUnseen || hasLostOthers) this.#risks.add('setting');
     if (isUnseen) this.#risks.add('seed');
   }

@@ -1,13 +1,14 @@
 /** Asks a backend for the state of its session. */
+import { monotonic } from '../../util/time/clock.js';
 import { CarryObstacle, type ObstacleReason } from '../obstacle.js';
 import type { Backend, BackendRow } from '../wire/backend.js';
 import { frame } from '../wire/frames.js';
 import type { FirstLogin } from '../wire/login.js';
+import type { StoredCodeCache } from './code-cache.js';
 import type { KeptStatement, StateEvidence } from './evidence.js';
 import { Lexer, type LexedStatement } from './lexer.js';
 import { IS_PRELOADED, IS_STATELESS } from './libraries.js';
 import * as ask from './questions.js';
-import { CODE_VERSION, RELATIONS_VERSION, ROUTINES_VERSION, type StoredCodeCache } from './stored-code.js';
 
 export interface CarriedStatement extends KeptStatement {
   readonly isFromSql: boolean;
@@ -38,36 +39,36 @@ export interface StateSource {
 }
 
 const removals = (...catalogs: readonly string[]): string =>
-  `(SELECT sum(pg_stat_get_tuples_updated(one) + pg_stat_get_tuples_deleted(one))
-    FROM unnest('{${catalogs.join()}}'::regclass[]) AS one)`;
+  `ARRAY[${catalogs.flatMap((name) => ['updated', 'deleted'].map((kind) => `pg_stat_get_tuples_${kind}('${name}'::regclass)`)).join()}]`;
 
 /** PostgreSQL's counts of the versions of routines and views that were removed, and of other expressions. */
 const REMOVALS = `${removals('pg_proc', 'pg_rewrite')},
   ${removals('pg_attrdef', 'pg_constraint', 'pg_policy', 'pg_trigger', 'pg_event_trigger', 'pg_operator', 'pg_cast')}`;
 /** In version 14, reading them would make each login wait for the collector. */
 const removalsOf = (backend: Backend): string =>
-  backend.parameters.get('server_version')?.startsWith('14') === true ? '0, NULL' : REMOVALS;
+  backend.parameters.get('server_version')?.startsWith('14') === true ? 'NULL, NULL' : REMOVALS;
 const removalsAtLogin = new WeakMap<Backend, BackendRow>();
+const sumOf = (array = ''): number => array.match(/\d+/g)?.reduce((sum, one) => sum + Number(one), 0) ?? 0;
+
+/** It has no operator and no sort, for which a new backend would have to fill its caches. */
+const AT_LOGIN = `SET LOCAL statement_timeout = 0; ${ask.READ_COMMITTED}; SET LOCAL search_path = pg_catalog, pg_temp;
+  SET LOCAL jit = off; SET LOCAL client_encoding = 'SQL_ASCII';
+  SELECT oideq(setdatabase, 0), oideq(setrole, 0), setconfig FROM pg_db_role_setting
+  WHERE (oideq(setrole, 0) OR nameeq(pg_get_userbyid(setrole), session_user)) AND (oideq(setdatabase, 0)
+    OR oideq(setdatabase, (SELECT oid FROM pg_database WHERE nameeq(datname, current_database()))))`;
 
 /**
- * Call this right after a login. `defaults` is what ALTER ROLE and ALTER DATABASE have set, and RESET goes back to. There
- * is no unnamed statement yet, so one simple query will do.
+ * Call this right after a login. There is no unnamed statement yet, so a simple query will do. `defaults` is what
+ * ALTER ROLE and ALTER DATABASE have set, and RESET goes back to.
  */
-export async function readLogin(backend: Backend): Promise<{ version: string; defaults: string }> {
-  const { results, error } = await backend.ask([
-    frame(
-      'Q',
-      `SET LOCAL statement_timeout = 0; ${ask.READ_COMMITTED}; SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL jit = off;
-      SET LOCAL client_encoding = 'SQL_ASCII'; SELECT ${ROUTINES_VERSION}, ARRAY(SELECT setconfig::text FROM pg_db_role_setting
-        WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
-        AND setrole IN (0, to_regrole(quote_ident(session_user))) ORDER BY setdatabase, setrole), ${removalsOf(backend)}`,
-    ),
-  ]);
+export async function readLogin(backend: Backend): Promise<{ defaults: string }> {
+  const { results, error } = await backend.ask([frame('Q', `${AT_LOGIN}; SELECT ${removalsOf(backend)}`)]);
   if (error !== undefined) throw new CarryObstacle('unreadable', error);
-  const [version = '', defaults = '', ...counts] = results.at(-1)?.[0] ?? [];
-  if (/\bseed=/.test(defaults)) throw new CarryObstacle('seed');
+  const [rows = [], [counts = []] = []] = results.slice(-2);
+  const defaults = rows.map(String).sort().join();
+  if (/[{,]seed=/.test(defaults)) throw new CarryObstacle('seed');
   removalsAtLogin.set(backend, counts);
-  return { version, defaults };
+  return { defaults };
 }
 
 const NO_SUCH_STATEMENT = '26000';
@@ -94,8 +95,8 @@ const TIES: readonly (readonly [ObstacleReason, string])[] = [
   ['replication', 'pg_get_replication_slots() WHERE active_pid = pg_backend_pid()'],
 ];
 /** A standby does not count what it replays. */
-const facts = (version: string, backend: Backend): Buffer =>
-  ask.statement(`SELECT ${version}, ${removalsOf(backend)},
+const facts = (backend: Backend): Buffer =>
+  ask.statement(`SELECT ${removalsOf(backend)},
     current_setting('track_counts')::bool AND NOT pg_is_in_recovery(),
     ${TIES.map(([, from]) => `EXISTS (SELECT FROM ${from})`).join()}`);
 const STATEMENTS = ask.statement(`SELECT name, statement, from_sql FROM pg_prepared_statement()
@@ -105,6 +106,7 @@ const CUSTOM = "SELECT name, current_setting(name, true) FROM unnest(string_to_a
 /** Leaves the session as it was. @throws CarryObstacle if it cannot be carried */
 export async function readState(source: StateSource): Promise<CarriedState> {
   const { backend, login, evidence, codes } = source;
+  const idleSince = monotonic();
   const user = backend.parameters.get('session_authorization');
   const authorization = user === login.user ? undefined : user;
   const namesNow = (): string => [...evidence.names.union(evidence.code?.names ?? new Set())].join(' ');
@@ -115,10 +117,7 @@ export async function readState(source: StateSource): Promise<CarriedState> {
     WITHOUT_ROLE,
     SETTINGS,
     ask.CATALOG_ONLY,
-    facts(
-      CODE_VERSION + (evidence.code?.hasOpaqueRelation === true ? ` || ${RELATIONS_VERSION}` : ''),
-      backend,
-    ),
+    facts(backend),
     STATEMENTS,
     ask.statement(CUSTOM, names),
   ];
@@ -133,23 +132,15 @@ export async function readState(source: StateSource): Promise<CarriedState> {
     answer = await ask.askAside(backend, [...head(false), ...questions]);
   if (answer.error !== undefined) throw new CarryObstacle('unreadable', answer.error);
   const [role = '', timeout = ''] = answer.results.slice(1, 3).map(([row]) => row?.[0]);
-  const [
-    settings = [],
-    ,
-    [[version = '', routines, others, isCounted, ...ties] = []] = [],
-    statements = [],
-    values = [],
-  ] = answer.results.slice(-6);
+  const [settings = [], , [[routines, others, isCounted, ...ties] = []] = [], statements = [], values = []] =
+    answer.results.slice(-6);
 
   const [tie] = TIES[ties.indexOf('t')] ?? [];
   if (tie !== undefined) throw new CarryObstacle(tie);
-  evidence.learn(await codes.get(backend, login.database, version));
+  evidence.learn(await codes.since(backend, login.database, idleSince, evidence.code));
   const [firstRoutines, firstOthers] = removalsAtLogin.get(backend) ?? [];
   const hasLostOthers = isCounted !== 't' || others === undefined || others !== firstOthers;
-  evidence.counted(
-    others === undefined ? undefined : Number(routines) - Number(firstRoutines),
-    hasLostOthers,
-  );
+  evidence.counted(sumOf(routines) - sumOf(firstRoutines), hasLostOthers);
   const listed = new Set(settings.map(([name = '']) => name.toLowerCase()));
   evidence.check(listed.has('plpgsql.variable_conflict'));
   const late = names === namesNow() ? undefined : ask.statement(CUSTOM, namesNow());

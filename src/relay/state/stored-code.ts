@@ -5,23 +5,7 @@ import { ANY_NAME } from './dynamic-sql.js';
 import { IS_PRELOADED, IS_STATELESS } from './libraries.js';
 import { askCatalogAll, statement } from './questions.js';
 
-const USERS = 'oid >= 16384';
-const changes = (rows: string): string =>
-  `(SELECT concat(count(*), '.', sum(xmin::text::int8), ' ') FROM ${rows})`;
-const newest = (catalog: string): string => `(SELECT max(oid) FROM ${catalog})`;
-
-/** Changes with every routine. Each login asks for it, so it must be cheap. */
-export const ROUTINES_VERSION = changes(`pg_proc WHERE ${USERS}`);
-
-/** Also changes when another object begins to use a function. */
-export const CODE_VERSION = `concat(${ROUTINES_VERSION}, ${[
-  changes(`pg_depend WHERE refclassid = 'pg_proc'::regclass AND refobjid >= 16384`),
-  ...['pg_rewrite', 'pg_policy'].map((catalog) => changes(`${catalog} WHERE ${USERS}`)),
-  ...['pg_trigger', 'pg_attrdef', 'pg_constraint', 'pg_operator', 'pg_cast'].map(newest),
-].join()})`;
-
-/** A relation can get another name or parent. This scans pg_class, so ask only if `hasOpaqueRelation`. */
-export const RELATIONS_VERSION = `${changes(`pg_class WHERE ${USERS}`)} || ${changes('pg_inherits')}`;
+export const USERS = 'oid >= 16384';
 
 /** A C function that declares itself pure, or that only the server can call. */
 const IS_PLUMBING = `(p.probin IS NOT NULL AND (p.provolatile = 'i'
@@ -197,23 +181,6 @@ function summarize([routines = [], calls = [], uses = []]: readonly BackendRow[]
   };
 }
 
-/** Lets the sessions of a database share one reading of its code. */
-export class StoredCodeCache {
-  readonly #entries = new Map<string, { readonly version: string; readonly code: Promise<StoredCode> }>();
-
-  clear(): void {
-    this.#entries.clear();
-  }
-
-  /** @param version the value of `CODE_VERSION`, or of `ROUTINES_VERSION`, with which that begins */
-  async get(backend: Backend, database: string, version: string): Promise<StoredCode> {
-    const key = `${backend.server.host} ${backend.server.port} ${database}`;
-    const known = this.#entries.get(key);
-    // Another session's failure says nothing about this one.
-    const shared = known?.version.startsWith(version) && (await known.code.catch(() => undefined));
-    if (shared) return shared;
-    const code = askCatalogAll(backend, ROUTINES, BUILT_IN_CALLS, USES).then(summarize);
-    this.#entries.set(key, { version, code });
-    return code;
-  }
+export async function readCode(backend: Backend): Promise<StoredCode> {
+  return summarize(await askCatalogAll(backend, ROUTINES, BUILT_IN_CALLS, USES));
 }

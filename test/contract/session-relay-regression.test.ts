@@ -1,10 +1,10 @@
 /** PostgreSQL's own regression suite, through PgBouncer and the relay. */
 import assert from 'node:assert/strict';
-import { execFileSync, spawn, spawnSync } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFileSync, existsSync, readdirSync, readFileSync } from 'node:fs';
-import { basename, join } from 'node:path';
-import { it } from 'node:test';
+import { copyFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { repository } from '../../playground/paths.js';
 import { BINARIES } from './binaries.js';
@@ -16,130 +16,152 @@ export const needsRegressionSuite = 'it comes from the source package, and is no
 const LIBRARIES = join(BINARIES, '../lib');
 
 /**
- * pg_regress gives these as `options`, which PgBouncer refuses. It also keeps the settings that it has given a client
- * when the client resets them. With the same defaults in the server, neither changes an answer.
+ * pg_regress gives the first three as `options`, which PgBouncer refuses. It also keeps the settings that it has given a
+ * client when the client resets them. With the same defaults in the server, neither changes an answer.
  */
 const SETTINGS = {
   intervalstyle: 'postgres_verbose',
   timezone: 'America/Los_Angeles',
   datestyle: 'Postgres, MDY',
+  ...Object.fromEntries(['messages', 'monetary', 'numeric', 'time'].map((name) => [`lc_${name}`, 'C'])),
   max_prepared_transactions: '2',
   shared_buffers: '128MB',
 };
 
-/** Runs the suite on a new server. @returns the output of each file that differs from what PostgreSQL expects */
-async function runSuite(
-  connections: number,
-  during?: (site: RelaySite, isRunning: () => boolean, folder: string) => Promise<void>,
-): Promise<{
-  readonly files: number;
-  readonly unexpected: ReadonlyMap<string, string>;
-  readonly diffs: string;
-}> {
-  const site = await startRelaySite({
+/** Most files take less than a second, so a longer interval would leave them out. */
+const BETWEEN_MOVES = 250;
+
+let site: RelaySite;
+let folder: ReturnType<typeof serverFolder>;
+const inFolder = (...names: readonly string[]): string => join(folder.path, ...names);
+const asServer = (): object => ({ ...serverIdentity(), cwd: folder.path });
+
+before(async () => {
+  site = await startRelaySite({
     version: 'new',
     settings: SETTINGS,
     bouncerSettings: 'ignore_startup_parameters = options\nmax_prepared_statements = 0',
   });
-  const folder = serverFolder('suite');
-  try {
-    const options = { ...serverIdentity(), cwd: folder.path };
-    execFileSync('tar', ['-x'], {
-      ...options,
-      input: readFileSync(join(repository, 'dist/regression-suite.tar')),
-    });
-    for (const name of ['autoinc.so', 'refint.so'])
-      copyFileSync(join(LIBRARIES, name), join(folder.path, name));
-    // The relay would carry no session beside the triggers of an unknown library. So this one gets a known name.
-    const rename = `mv regress.so seg.so; sed -i "s|'/regress'|'/seg'|" sql/*.sql expected/*.out`;
-    execFileSync('sh', ['-ec', rename], options);
-    // The suite lists the roles and the privileges that it finds.
-    await site.sql('DROP ROLE app, tenant');
-    const suite = spawn(
-      join(LIBRARIES, 'pgxs/src/test/regress/pg_regress'),
-      [
-        ...[
-          `--bindir=${BINARIES}`,
-          `--dlpath=${folder.path}`,
-          '--schedule=parallel_schedule',
-          `--max-connections=${connections}`,
-        ],
-        ...['--host=127.0.0.1', `--port=${site.bouncer.port}`, '--user=postgres'],
-      ],
-      {
-        ...options,
-        env: { PATH: process.env['PATH'], PGPASSWORD: PASSWORD },
-        stdio: ['ignore', 'ignore', 'inherit'],
-      },
-    );
-    await Promise.all([once(suite, 'exit'), during?.(site, () => suite.exitCode === null, folder.path)]);
-    assert.ok(suite.exitCode === 0 || suite.exitCode === 1, 'the suite has run');
-    const diffs = spawnSync('cat', ['regression.diffs'], {
-      ...options,
-      encoding: 'latin1',
-      maxBuffer: 2 ** 28,
-    }).stdout;
-    const names = [...diffs.matchAll(/^\+\+\+ .*\/results\/(\S+)\.out/gm)].map(([, name = '']) => name);
-    const results = join(folder.path, 'results');
-    return {
-      files: readdirSync(results).filter((name) => name.endsWith('.out')).length,
-      unexpected: new Map(names.map((name) => [name, readFileSync(join(results, `${name}.out`), 'latin1')])),
-      diffs,
-    };
-  } finally {
-    await site.stop();
-    folder.remove();
-  }
+  folder = serverFolder('suite');
+  const input = readFileSync(join(repository, 'dist/regression-suite.tar'));
+  execFileSync('tar', ['-x'], { ...asServer(), input });
+  for (const name of ['autoinc.so', 'refint.so']) copyFileSync(join(LIBRARIES, name), inFolder(name));
+  // The relay would carry no session beside the types of an unknown library. So this one gets a known name.
+  const rename = `mv regress.so seg.so; sed -i "s|'/regress'|'/seg'|" sql/*.sql expected/*.out`;
+  execFileSync('sh', ['-ec', rename], asServer());
+  // The suite lists the roles and the privileges that it finds.
+  await site.sql('DROP ROLE app, tenant');
+  await site.sql('CREATE DATABASE regression TEMPLATE template0');
+});
+after(async () => {
+  await site.stop();
+  folder.remove();
+});
+
+/** Runs a line of the schedule. @returns the lines by which each file's output differs from what PostgreSQL expects */
+async function runGroup(line: string, isMoving: boolean): Promise<ReadonlyMap<string, string>> {
+  writeFileSync(inFolder('group'), `${line}\n`);
+  const suite = spawn(
+    join(LIBRARIES, 'pgxs/src/test/regress/pg_regress'),
+    [
+      ...[`--bindir=${BINARIES}`, `--dlpath=${folder.path}`, '--schedule=group', '--use-existing'],
+      ...['--max-connections=3', '--host=127.0.0.1', `--port=${site.bouncer.port}`, '--user=postgres'],
+    ],
+    {
+      ...asServer(),
+      env: { PATH: process.env['PATH'], PGPASSWORD: PASSWORD },
+      stdio: ['ignore', 'ignore', 'inherit'],
+    },
+  );
+  const exit = once(suite, 'exit');
+  while (isMoving && (await Promise.race([exit, delay(BETWEEN_MOVES)])) === undefined) await switchOver();
+  await exit;
+  assert.ok(suite.exitCode === 0 || suite.exitCode === 1, 'the suite has run');
+  const diffs = suite.exitCode === 0 ? '' : readFileSync(inFolder('regression.diffs'), 'latin1');
+  const files = diffs.split(/^diff .*\/results\/(\S+)\.out\n/m).slice(1);
+  return new Map(files.flatMap((name, at) => (at % 2 === 0 ? [[name, files[at + 1] ?? '']] : [])));
 }
 
-it('gives the expected results', { timeout: 3_600_000 }, async (t) => {
-  const { files, unexpected, diffs } = await runSuite(4);
-  t.diagnostic(`${files} files`);
-  assert.ok(files > 200);
-  assert.deepEqual([...unexpected.keys()], [], diffs.slice(0, 20_000));
-});
+const moved = new Map<number, { readonly file: string; readonly moves: number }>();
 
-/**
- * A file whose session is closed leaves out objects that later files need. So each pause ends in a move only if the
- * relay finds no obstacle. Every session is read many times all the same, and must not notice.
- */
-it('gives the same results with moves, or closes the session', { timeout: 3_600_000 }, async (t) => {
-  const [moved, obstacles] = [new Map<string, number>(), new Map<string, number>()];
-  const count = (counts: Map<string, number>, key: string): unknown =>
-    counts.set(key, (counts.get(key) ?? 0) + 1);
-  let closed: readonly string[] = [];
-  const { files, unexpected, diffs } = await runSuite(1, async (site, isRunning, folder) => {
-    // After a move, these could end the session at a later statement. A new session has no name yet.
-    const asksSequence = ({ application }: { application: string }): boolean => {
-      const file = join(folder, 'sql', `${basename(application)}.sql`);
-      return !existsSync(file) || /currval|lastval|(?<!raise +)exception/i.test(readFileSync(file, 'latin1'));
-    };
-    for (let took = 0; isRunning();) {
-      await delay(Math.min(took, 200) + 10);
-      const began = performance.now();
-      site.order({ pauseFor: 60_000 });
-      const isSettled = await site.relay.settled(AbortSignal.timeout(2_000));
-      const sessions = site.relay.report().sessions.filter(({ pid }) => pid !== undefined);
-      const obstacle = sessions.find((one) => one.obstacle !== undefined)?.obstacle;
-      const moves = isSettled && obstacle === undefined && !sessions.some(asksSequence);
-      if (obstacle !== undefined) count(obstacles, `${obstacle.reason} ${obstacle.detail}`);
-      if (moves) for (const { application } of sessions) count(moved, application);
-      site.order({ pauseFor: undefined, ...(moves && { servers: [site.other] }) });
-      await site.settled();
-      took = performance.now() - began;
+/** It closes what it cannot carry. It is given up only if a transaction outlasts the pause, as a real one is. */
+async function switchOver(): Promise<void> {
+  site.order({ pauseFor: 60_000 });
+  const isSettled = await site.relay.settled(AbortSignal.timeout(2_000));
+  site.order({ pauseFor: undefined, ...(isSettled && { servers: [site.other] }) });
+  await site.settled();
+  const { sessions, closed } = site.relay.report();
+  for (const { id, application, moves } of [...sessions, ...closed])
+    if (moves > 0 && application !== '')
+      moved.set(id, { file: application.replace('pg_regress/', ''), moves });
+}
+
+/** A closed file leaves out objects that later ones need, and leaves others behind. This undoes all of its group. */
+async function saveCluster(): Promise<() => Promise<void>> {
+  const OBJECTS = `SELECT ARRAY(SELECT format('DROP DATABASE %I', datname) FROM pg_database
+    UNION ALL SELECT format('DROP TABLESPACE %I', spcname) FROM pg_tablespace
+    UNION ALL SELECT format('DROP ROLE %I', rolname) FROM pg_roles)`;
+  const objects = async (): Promise<string[]> => (await site.sql(OBJECTS)) as string[];
+  await site.sql('DROP DATABASE IF EXISTS saved');
+  await site.sql('CREATE DATABASE saved TEMPLATE regression STRATEGY file_copy');
+  const earlier = new Set(await objects());
+  return async () => {
+    const prepared = "SELECT ARRAY(SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xacts)";
+    for (const sql of (await site.sql(prepared)) as string[]) await site.sql(sql, 'regression');
+    await site.sql('DELETE FROM pg_subscription');
+    await site.sql('DROP DATABASE regression WITH (FORCE)');
+    await site.sql('ALTER DATABASE saved RENAME TO regression');
+    for (const sql of await objects()) {
+      if (earlier.has(sql)) continue;
+      if (sql.startsWith('DROP ROLE')) await site.sql(sql.replace('ROLE', 'OWNED BY'));
+      await site.sql(sql);
     }
-    closed = site.relay
-      .report()
-      .closed.map(({ application, obstacle }) => `${application} ${obstacle?.reason ?? ''}`);
-  });
-  const moves = moved.values().reduce((sum, one) => sum + one, 0);
-  t.diagnostic(`${moves} moves in ${moved.size} of ${files} files; closed: ${closed.join(', ')}`);
-  t.diagnostic(JSON.stringify([...obstacles]));
-  const wrong = [...unexpected].filter(([, output]) => !/connection to server was lost\n$/.test(output));
-  assert.deepEqual(
-    wrong.map(([name]) => name),
-    [],
-    diffs.slice(0, 20_000),
+  };
+}
+
+const FAREWELL =
+  /^(?:FATAL: +(?:57P01|08P01|.*pgcm cannot carry|server conn crashed)|server closed the connection|\tThis probably means|\tbefore or while|no connection to the server|invalid socket|connection to server was lost).*\n/gm;
+
+/** Whether a file's output is one of those that PostgreSQL expects, up to the end of its connection. */
+function endsClosed(file: string): boolean {
+  const output = readFileSync(inFolder('results', `${file}.out`), 'latin1');
+  const answers = output.replace(FAREWELL, '');
+  const variants = readdirSync(inFolder('expected')).filter(
+    (name) => name.replace(/(?:_\d)?\.out$/, '') === file,
   );
-  assert.ok(moved.size > 40, 'many files have been moved');
-});
+  return (
+    output.endsWith('connection to server was lost\n') &&
+    variants.some((name) => readFileSync(inFolder('expected', name), 'latin1').startsWith(answers))
+  );
+}
+
+it(
+  'passes each file or closes its session with moves, and passes it without',
+  { timeout: 3_600_000 },
+  async (t) => {
+    const lines = readFileSync(inFolder('parallel_schedule'), 'latin1').match(/^test: .*/gm) ?? [];
+    const [closed, wrong] = [new Set<string>(), [] as string[]];
+    for (const line of lines) {
+      const restore = await saveCluster();
+      for (const [file, diff] of await runGroup(line, true)) {
+        if (endsClosed(file)) closed.add(file);
+        else wrong.push(`${file}, with moves:\n${diff.slice(0, 2_000)}\n…\n${diff.slice(-1_000)}`);
+      }
+      await restore();
+      for (const [file, diff] of await runGroup(line, false)) wrong.push(`${file}:\n${diff.slice(0, 3_000)}`);
+    }
+    const files = lines.flatMap((line) => line.split(' ').slice(1));
+    const passed = new Set(moved.values().map(({ file }) => file)).difference(closed);
+    const moves = moved.values().reduce((sum, one) => sum + one.moves, 0);
+    const reasons = Map.groupBy(
+      site.relay.report().closed,
+      ({ obstacle }) => `${obstacle?.reason} ${obstacle?.detail}`,
+    );
+    t.diagnostic(
+      `${files.length} files, ${moves} moves; ${passed.size} passed after a move, ${closed.size} were closed`,
+    );
+    t.diagnostic([...reasons].map(([reason, { length }]) => `${reason}: ${length}`).join(', '));
+    assert.equal(wrong.length, 0, wrong.join('\n'));
+    assert.ok(files.length > 200 && passed.size > 20, 'many files have passed after a move');
+  },
+);

@@ -170,6 +170,11 @@ const carried: Readonly<Record<string, Case & { readonly ask: readonly Request[]
     run: ['DO $$ BEGIN END $$', "SELECT 't', 'v'"],
     ask: ['SELECT 1'],
   },
+  'a session that has run PL/pgSQL, but only reads a table with an opaque trigger': {
+    schema: trigger('BEGIN EXECUTE NEW.s; EXCEPTION WHEN OTHERS THEN NULL; END'),
+    run: ['DO $$ BEGIN PERFORM FROM t; END $$', 'TABLE t'],
+    ask: ['SELECT count(*) FROM t'],
+  },
   'a session beside handlers that cannot hide the loss of currval, or that it does not call': {
     schema: `CREATE SEQUENCE s; GRANT ALL ON s TO app;
       ${plpgsql('f()', "PERFORM nextval('s'); RETURN lastval(); EXCEPTION WHEN unique_violation THEN RETURN 0", 'int8')}
@@ -303,6 +308,11 @@ const closed: Readonly<Record<string, Case & { readonly reason: ObstacleReason }
     schema: `CREATE EXTENSION pg_trgm; UPDATE pg_proc SET probin = '$libdir/auto_explain' WHERE proname = 'show_limit'`,
     user: 'postgres',
     run: [extended('SELECT show_limit()')],
+    reason: 'library',
+  },
+  'a preloaded library that the relay does not know': {
+    schema: "ALTER DATABASE DB SET session_preload_libraries = 'basebackup_to_shell'",
+    run: [],
     reason: 'library',
   },
   'a computed name': { run: ["SELECT set_config('app' || '.x', '1', false)"], reason: 'unknown-setting' },
@@ -528,6 +538,12 @@ const closedLater: Readonly<
     reason: 'sequence-value',
   },
   'a statement whose columns have changed': { ...STALE, ask: rerun('p'), reason: 'prepared-statement' },
+  "the same, through a driver's statement with EXECUTE": {
+    run: ['CREATE TABLE u ()', [wire.parse('p', 'DELETE FROM u'), wire.parse('e', 'EXECUTE p'), wire.sync]],
+    meanwhile: 'DROP TABLE u',
+    ask: rerun('e'),
+    reason: 'prepared-statement',
+  },
   'the same, through EXECUTE': { ...STALE, ask: 'EXECUTE p', reason: 'prepared-statement' },
   'the setting of a function that the relay never saw': {
     ...UNSEEN,

@@ -29,7 +29,7 @@ const HAZARDOUS_SETTINGS =
 
 /** The names of the built-in functions that are clues. */
 export const TELLING_FUNCTIONS = `(?:${[...HAZARDS.keys()].join('|')}|set_config|current_setting|currval|lastval|random(?:_normal)?|array_s(?:ample|huffle)|(?:table|schema|database)_to_xml)(?:_and_xmlschema)?`;
-const COMMANDS = '(?:re)?set|show|do|load|execute|prepare|exception|function|procedure';
+const COMMANDS = '(?:re)?set|show|do|load|execute|prepare|function|procedure';
 
 /** A text without a match has no clue. `UPDATE t SET a =` is too common to be one. */
 export const ANY_CLUE = `u&|(?<![a-z_])(?:${TELLING_FUNCTIONS}|(?!(?<=^update [\\w."]+ )set [\\w"]+ =)(?:${COMMANDS}))(?!\\w)`;
@@ -50,6 +50,11 @@ const ROUTINE =
 const CATCHES = /\b(?:when|or) "?(?:others|object_not_in_prerequisite_state|sqlstate)\b/;
 // oxlint-disable-next-line no-control-regex
 const WORDS = /[\w$\x01\x80-\uffff]+|"[^"]*"/g;
+
+const WRITES = /\b(?:insert|update|delete|merge|truncate|copy|alter|create)\b/;
+
+/** A statement that may write also has each key with this ending. Only those lead to triggers and defaults. */
+export const WRITTEN = '!';
 
 /** Equal for all spellings of a name. All unusual names share one. */
 export function keyOf(name: string): string {
@@ -78,6 +83,7 @@ export class Clues {
   readonly #lexer = new Lexer((statement) => this.#read(statement, 0));
   /** In a body that is not quoted, $1 is no parameter of a Bind. */
   #hasRoutine = false;
+  #writes = false;
   #previous: LexedStatement | undefined;
 
   /** @param watched the only keys that `words` gets */
@@ -120,6 +126,7 @@ export class Clues {
     const { code, literals } = statement;
     const isRoutine = ROUTINE.test(code);
     this.#hasRoutine ||= isRoutine;
+    this.#writes = WRITES.test(code) || (this.#writes && /^[,)]/.test(code));
     if (this.#watched?.size !== 0)
       for (const word of code.match(WORDS) ?? []) this.#word(keyOf(word.replaceAll('"', '')));
     for (const { 0: word, index } of code.matchAll(KEYWORDS)) {
@@ -200,6 +207,7 @@ export class Clues {
 
   #word(key: string): void {
     if (this.#watched?.has(key) !== false) this.words.add(key);
+    if (this.#writes && this.#watched?.has(key + WRITTEN) !== false) this.words.add(key + WRITTEN);
   }
 
   #add<Item>(list: Set<Item>, item: Item): void {

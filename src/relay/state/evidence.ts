@@ -112,8 +112,13 @@ export class StateEvidence {
     const all = typeof unnamed === 'string' ? statements : [...statements, unnamed];
     const isLost = (one: KeptStatement): boolean => one.isLost || this.isLost(one.name);
     this.#losses = [...this.#risks, ...(statements.some(isLost) ? (['statement'] as const) : NONE)];
-    const lost = all.filter((one) => isLost(one) || this.#noticed(this.#cluesOf(one.text)) !== undefined);
-    this.#lostStatements = new Set([...lost.map(({ name }) => name), ...(hasUnnamed ? NONE : [''])]);
+    const lost = new Set([...all.filter(isLost).map(({ name }) => name), ...(hasUnnamed ? NONE : [''])]);
+    this.#lostStatements = lost;
+    // One statement can EXECUTE another.
+    for (let size = -1; size < lost.size;) {
+      size = lost.size;
+      for (const { name, text } of all) if (this.#noticed(this.#cluesOf(text)) !== undefined) lost.add(name);
+    }
     this.#knownRemovals = 0;
   }
 

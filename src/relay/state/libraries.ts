@@ -9,9 +9,8 @@ const STATELESS = list(`plpgsql _int adminpack amcheck autoinc bloom btree_gin b
   postgis postgis_raster postgis_sfcgal postgis_topology vector hnsw ivfflat pg_uuidv7`);
 
 /** These act through hooks or workers, so the next backend must have them from its start. */
-const PRELOADED =
-  list(`auth_delay auto_explain basebackup_to_shell basic_archive cron passwordcheck pg_failover_slots
-  pg_hint_plan pg_partman_bgw pg_qualstats pg_stat_kcache pg_stat_monitor pg_wait_sampling pgaudit squeeze`);
+const PRELOADED = list(`auth_delay auto_explain cron passwordcheck pg_failover_slots
+  pg_hint_plan pg_partman_bgw pg_qualstats pg_stat_kcache pg_stat_monitor pg_wait_sampling pgaudit squeeze timescaledb`);
 
 export const IS_STATELESS = new RegExp(`(?:^|/)(?:${STATELESS})(?:-3)?(?:\\.so)?$`);
-export const IS_PRELOADED = new RegExp(`(?:^|/)(?:${PRELOADED})(?:\\.so)?$`);
+export const IS_PRELOADED = new RegExp(`(?:^|/)(?:${PRELOADED})(?:-[\\d.]+)?(?:\\.so)?$`);

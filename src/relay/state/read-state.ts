@@ -27,7 +27,8 @@ export interface CarriedState {
   readonly role: string;
   /** One setting of each loaded library with hooks. The next backend must have it from its start. */
   readonly libraries: readonly string[];
-  readonly statements: readonly CarriedStatement[];
+  /** `restoreState` replaces those that no longer parse. */
+  readonly statements: CarriedStatement[];
   readonly unnamed: CarriedStatement | 'none' | 'lost';
 }
 
@@ -183,12 +184,20 @@ const hasTime = (text: string): boolean =>
   );
 
 /**
- * Describe fails if a statement has gone stale in a driver's cache, or belongs to another search_path. An empty statement
- * then holds its name, so that the client can still close it.
+ * A statement can go stale in a driver's cache, or belong to another search_path. An empty one then holds its name, so
+ * that the client can still close it.
+ * @throws CarryObstacle after an error of another kind, because waits for locks would add up
  */
+export function standIn(name: string, error: string, all: readonly CarriedStatement[]): CarriedStatement {
+  if (!/^(?:0A|22|3F|42)/.test(error) || all.filter(({ isLost }) => isLost).length >= MOST_STALE)
+    throw new CarryObstacle('prepared-statement', name);
+  return { name, text: '', isFromSql: false, parameters: '\0\0', columns: '', isLost: true };
+}
+
+/** Describe fails if a statement's result has changed since the client saw it, and that must not go unnoticed. */
 async function readStatements(source: StateSource, rows: readonly BackendRow[]): Promise<CarriedStatement[]> {
   const statements: CarriedStatement[] = [];
-  for (let failures = 0; statements.length < rows.length;) {
+  while (statements.length < rows.length) {
     const left = rows.slice(statements.length);
     const describes = left.map(([name = '']) => frame('D', `S${name}`));
     const messages = [...ask.MAY_FAIL, ask.UNCONVERTED, ...describes];
@@ -196,10 +205,7 @@ async function readStatements(source: StateSource, rows: readonly BackendRow[]):
     for (const [at, [name = '', text = '', fromSql]] of left.entries()) {
       const [parameters, columns] = descriptions.slice(2 * at, 2 * at + 2);
       if (parameters === undefined || columns === undefined) {
-        // Waits for locks would add up.
-        if (!/^(?:0A|22|3F|42)/.test(error) || ++failures > MOST_STALE)
-          throw new CarryObstacle('prepared-statement', name);
-        statements.push({ name, text: '', isFromSql: false, parameters: '\0\0', columns: '', isLost: true });
+        statements.push(standIn(name, error, statements));
         break;
       }
       const isFromSql = fromSql === 't';

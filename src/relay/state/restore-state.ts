@@ -3,7 +3,7 @@ import { CarryObstacle } from '../obstacle.js';
 import type { Backend } from '../wire/backend.js';
 import { frame } from '../wire/frames.js';
 import * as ask from './questions.js';
-import type { CarriedState, CarriedStatement } from './read-state.js';
+import { standIn, type CarriedState, type CarriedStatement } from './read-state.js';
 
 const { statement } = ask;
 
@@ -49,12 +49,15 @@ export async function restoreState(
 ): Promise<boolean> {
   const { statement_timeout: timeout, ...settings } = state.settings;
   const { authorization, role, statements, unnamed } = state;
-  const { results, descriptions, error } = await backend.ask([
+  const head = [
     ...BLANK,
     statement(CHECK, JSON.stringify(state.libraries)),
     set(settings),
     statement(SET_IF_OTHER, JSON.stringify(state.custom)),
     set({ session_authorization: authorization, role }),
+  ];
+  const { results, descriptions, error } = await backend.ask([
+    ...head,
     ...statements.flatMap(prepare),
     set({ client_encoding: state.encoding, statement_timeout: timeout }),
     ask.COMMIT,
@@ -63,9 +66,17 @@ export async function restoreState(
   const [[[isStandby, library] = []] = [], ...others] = results.slice(BLANK.length);
   if (needsPrimary && isStandby === 't') throw new CarryObstacle('server-lost', 'standby');
   if (library !== undefined) throw new CarryObstacle('library', library.split('.', 1)[0]);
+  // On the old backend, Describe has checked only the statements that return rows.
+  const at = descriptions.length / 2;
+  const stale = results.length >= head.length ? statements[at] : undefined;
+  if (error !== undefined && stale?.isLost === false) {
+    statements[at] = standIn(stale.name, error, statements);
+    await backend.ask([frame('Q', 'ROLLBACK; DEALLOCATE ALL')]);
+    return restoreState(backend, state, needsPrimary);
+  }
   const failed = error ?? others.flat()[0]?.[0];
   if (failed !== undefined) throw new CarryObstacle('not-restored', failed);
-  const changed = statements.find((one, at) => !isAsBefore(one, descriptions.slice(2 * at, 2 * at + 2)));
+  const changed = statements.find((one, n) => !isAsBefore(one, descriptions.slice(2 * n, 2 * n + 2)));
   if (changed !== undefined) throw new CarryObstacle('prepared-statement', changed.name);
   if (typeof unnamed === 'string') return unnamed === 'none';
   const parsed = await ask.askAside(backend, [...ask.MAY_FAIL, ...prepare(unnamed)]);

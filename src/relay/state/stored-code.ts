@@ -1,6 +1,6 @@
 /** What the routines, views and tables of a database can do to a session. */
 import type { Backend, BackendRow } from '../wire/backend.js';
-import { ANY_CLUE, Clues, keyOf, TELLING_FUNCTIONS } from './clues.js';
+import { ANY_CLUE, Clues, keyOf, TELLING_FUNCTIONS, WRITTEN } from './clues.js';
 import { ANY_NAME } from './dynamic-sql.js';
 import { IS_PRELOADED, IS_STATELESS } from './libraries.js';
 import { askCatalogAll, statement } from './questions.js';
@@ -35,26 +35,28 @@ const EXPRESSIONS = [
   ['pg_operator', '0', funcid('oprcode')],
   ['pg_cast', '0', funcid('castfunc')],
 ] as const;
+const ON_WRITE = "'{pg_attrdef,pg_constraint,pg_trigger}'::regclass[]";
 const relation = (oid: string): string => `(SELECT relname FROM pg_class WHERE oid = ${oid})`;
 
 /**
  * The calls of telling built-in functions, which pg_depend omits, with the bytes of a constant first argument. It
  * searches the trees, because pg_get_expr would wait for the lock of a table.
  */
-const BUILT_IN_CALLS = statement(`SELECT DISTINCT ${relation('owner')}, found[1]::oid::regproc, found[2]
-  FROM (${EXPRESSIONS.map(([from, owner, tree]) => `SELECT ${owner}::oid, (${tree})::text FROM ${from} WHERE ${USERS}`).join(' UNION ALL ')}
-    UNION ALL SELECT 0, ${funcid('aggtransfn')} || ${funcid('aggfinalfn')} FROM pg_aggregate WHERE aggfnoid::${USERS}
-  ) AS trees (owner, tree), regexp_matches(tree, (SELECT ':funcid (' || string_agg(oid::text, '|')
+const BUILT_IN_CALLS = statement(`SELECT DISTINCT ${relation('owner')}, catalog = ANY (${ON_WRITE}),
+    found[1]::oid::regproc, found[2]
+  FROM (${EXPRESSIONS.map(([from, owner, tree]) => `SELECT tableoid, ${owner}::oid, (${tree})::text FROM ${from} WHERE ${USERS}`).join(' UNION ALL ')}
+    UNION ALL SELECT 0, 0, ${funcid('aggtransfn')} || ${funcid('aggfinalfn')} FROM pg_aggregate WHERE aggfnoid::${USERS}
+  ) AS trees (catalog, owner, tree), regexp_matches(tree, (SELECT ':funcid (' || string_agg(oid::text, '|')
     || ') [^{}]*(?:[{]CONST :consttype 25 [^{}]*[[] ([-0-9 ]*) ])?'
     FROM pg_proc WHERE NOT ${USERS} AND proname ~ '^${TELLING_FUNCTIONS}$'), 'g') AS found`);
 
 /**
  * Which relation or routine can run which other. Without a user, it is an operator, a type, an event trigger or the
- * like. Validators do not count. A foreign key can cascade.
+ * like. Validators do not count. A foreign key can cascade. The flags say that the user is a relation, and must be written.
  */
 const USES = statement(`
   SELECT coalesce(${relation('owner')}, (SELECT proname FROM pg_proc WHERE oid = objid AND classid = tableoid)),
-    owner <> 0, coalesce(p.proname, ${relation('refobjid')})
+    owner <> 0, classid = ANY (${ON_WRITE}), coalesce(p.proname, ${relation('refobjid')})
   FROM pg_depend LEFT JOIN pg_proc AS p ON (p.tableoid, p.oid) = (refclassid, refobjid),
     coalesce(CASE classid ${EXPRESSIONS.slice(0, 5)
       .map(
@@ -65,8 +67,8 @@ const USES = statement(`
     refclassid = 'pg_class'::regclass AND classid IN ('pg_rewrite'::regclass, 'pg_policy'::regclass)
     OR refclassid = 'pg_proc'::regclass AND classid <> 'pg_language'::regclass AND (owner <> 0 OR NOT ${IS_PLUMBING})
       AND (classid, prorettype) <> ('pg_foreign_data_wrapper'::regclass, 'void'::regtype))
-  UNION SELECT ${relation('inhparent')}, true, ${relation('inhrelid')} FROM pg_inherits
-  UNION SELECT ${relation('confrelid')}, true, ${relation('conrelid')} FROM pg_constraint WHERE contype = 'f'`);
+  UNION SELECT ${relation('inhparent')}, true, false, ${relation('inhrelid')} FROM pg_inherits
+  UNION SELECT ${relation('confrelid')}, true, true, ${relation('conrelid')} FROM pg_constraint WHERE contype = 'f'`);
 
 /** The key of what any statement can run without naming it. */
 export const IMPLICIT = '';
@@ -129,14 +131,20 @@ function routineOf([
   };
 }
 
-function callOf([owner, call = '', bytes]: BackendRow): Piece {
+const userKey = (name?: string, isWritten?: string): string =>
+  name === undefined ? IMPLICIT : keyOf(name) + (isWritten === 't' ? WRITTEN : '');
+
+function callOf([owner, isWritten, call = '', bytes]: BackendRow): Piece {
   const name = call.replace('pg_catalog.', '');
   // The first four bytes are the length.
   const argument = Buffer.from(bytes?.split(' ').slice(4).map(Number) ?? []).toString('latin1');
   const clues = new Clues().body(`${name}(${/^[\w$.]+$/.test(argument) ? `'${argument}'` : 'computed'})`);
-  const key = owner === undefined ? IMPLICIT : keyOf(owner);
+  const key = userKey(owner, isWritten);
   return { key, name: owner ?? name, language: 'sql', clues, isOpaque: clues.doubt !== undefined };
 }
+
+/** A library may hide its setting from the session's role, and then asking for it fails. */
+const isCustom = (name: string): boolean => !IS_PRELOADED.test(name.slice(0, name.indexOf('.')));
 
 function summarize([routines = [], calls = [], uses = []]: readonly BackendRow[][]): StoredCode {
   const pieces = [...routines.map(routineOf), ...calls.map(callOf)];
@@ -144,10 +152,16 @@ function summarize([routines = [], calls = [], uses = []]: readonly BackendRow[]
   const link = (used: string, user: string): unknown => users.getOrInsert(used, []).push(user);
   for (const { key, clues } of pieces) for (const word of clues.words) link(word, key);
   for (const [name = '', ...rest] of routines) if (rest.at(-1) === 't') link(keyOf(name), ANY_NAME);
-  for (const [owner] of calls) if (owner !== undefined) link(keyOf(owner), ANY_NAME);
-  for (const [user, isRelation, used = ''] of uses) {
-    link(keyOf(used), user === undefined ? IMPLICIT : keyOf(user));
-    if (isRelation === 't') link(keyOf(user ?? ''), ANY_NAME);
+  const linkRelations = (used: string, user: string): void => {
+    link(used, user);
+    link(used + WRITTEN, user.endsWith(WRITTEN) ? user : user + WRITTEN);
+  };
+  for (const [owner] of calls) if (owner !== undefined) linkRelations(keyOf(owner), ANY_NAME);
+  for (const [user, isRelation, isWritten, used = ''] of uses) {
+    if (isRelation === 't') {
+      linkRelations(keyOf(used), userKey(user, isWritten));
+      linkRelations(userKey(user), ANY_NAME);
+    } else link(keyOf(used), userKey(user));
   }
   const reach = (isWanted: (piece: Piece) => boolean): Reach => {
     const found = new Map(pieces.filter(isWanted).map(({ key, name }) => [key, name]));
@@ -169,14 +183,18 @@ function summarize([routines = [], calls = [], uses = []]: readonly BackendRow[]
     statement: reach(({ isOpaque }) => isOpaque),
   };
   const watched = new Set([setsAnyLocally, ...Object.values(notices)].flatMap((one) => [...one.keys()]));
-  const words = [...watched].filter((key) => key !== IMPLICIT && key !== ANY_NAME);
-  const isSlow = watched.has('?') || words.length > 200;
+  const words = [...new Set(watched.values().map((key) => key.replace(WRITTEN, '')))].filter(
+    (key) => key !== IMPLICIT && key !== ANY_NAME,
+  );
+  const isSlow = words.includes('?') || words.length > 200;
   return {
-    names: new Set(pieces.flatMap(({ clues }) => [...clues.sets, ...clues.reads])),
+    names: new Set(pieces.flatMap(({ clues }) => [...clues.sets, ...clues.reads.values().filter(isCustom)])),
     versions: new Set(routines.map(([, version = '']) => version)),
     ...{ opaque, opaquePlpgsql, setsAnyLocally, notices, watched },
     readsSequence: pieces.some(({ clues }) => clues.readsSequence),
-    hasOpaqueRelation: opaque.has(ANY_NAME) || opaquePlpgsql.has(ANY_NAME),
+    hasOpaqueRelation: [opaque, opaquePlpgsql].some(
+      (one) => one.has(ANY_NAME) || one.has(ANY_NAME + WRITTEN),
+    ),
     sieve: new RegExp(isSlow ? '' : [ANY_CLUE, ...words.map((word) => RegExp.escape(word))].join('|'), 'i'),
   };
 }

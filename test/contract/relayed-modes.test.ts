@@ -89,6 +89,18 @@ describe('a host whose clients get sessions', () => {
       assert.equal((await open.query('COMMIT')).command, 'COMMIT');
     });
 
+  it('tells which sessions have what pooling would drop', async () => {
+    await start('session');
+    await client();
+    await (await host.connect('pooled')).query("SET TimeZone = 'Japan'");
+    const [lane = assert.fail(), signal] = [host.lanes?.pooled, AbortSignal.timeout(10_000)];
+    await lane.survey(undefined, signal);
+    assert.deepEqual(
+      (await lane.report(signal)).sessions.map(({ keepsState }) => keepsState),
+      [true, false],
+    );
+  });
+
   it('refuses a session beyond the limit, and says so', async () => {
     await start('session');
     await choose({ 'host-sessions': '5' });

@@ -313,19 +313,6 @@ describe('the settings of a connection string', () => {
       assert.match((await ask('SELECT 1', { work_mem: '6MB' }, bouncer)) ?? '', /^08P01 .*work_mem/);
     });
   });
-
-  it('show which pool has an outdated welcome', async () => {
-    const pool = await newPool();
-    const isStale = async (): Promise<boolean> => {
-      await ask('SELECT 1', pool);
-      return site.relay.report().stalePools.some(({ user }) => user === pool.user);
-    };
-    assert.equal(await isStale(), false);
-    await site.sql(`ALTER ROLE ${pool.user} SET datestyle = 'ISO, DMY'`);
-    assert.equal(await isStale(), true);
-    await site.bouncer.console(`RECONNECT ${pool.database}`);
-    assert.equal(await isStale(), false);
-  });
 });
 
 describe('a login that is refused', () => {
@@ -397,6 +384,18 @@ describe('a login that is refused', () => {
     await leave(clients[0] ?? assert.fail());
     await eventually(() => site.relay.report().sessions.length === 1);
     assert.equal(await ask('SELECT 1'), '1');
+  });
+
+  it("leaves the server's last connections to others", async (t) => {
+    site.order({ leavesSlots: true });
+    t.after(() => site.order({ leavesSlots: false }));
+    let answer: string | undefined;
+    const direct = [];
+    while ((answer = await ask('SELECT 1')) === '1') direct.push(await site.connectDirectly());
+    assert.match(answer ?? '', /^53300 .*max_connections/);
+    await site.connectDirectly();
+    for (const client of direct) await leave(client);
+    await eventually(async () => (await ask('SELECT 1')) === '1');
   });
 
   it('by a server that cannot be reached, or by a standby, gets an error at once', async () => {

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { statusFindings } from '../../src/checks/findings/all.js';
-import { rolesKeepingState } from '../../src/checks/findings/server/kept-state.js';
 import type { Facts } from '../../src/checks/observe.js';
 import type { ServerCheckup } from '../../src/domain/checks/checkup.js';
 import type { Finding } from '../../src/domain/checks/finding.js';
 import type { Coordination } from '../../src/domain/cluster/coordination.js';
 import type { ProxyState } from '../../src/domain/cluster/switchover.js';
+import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { sessionReset } from '../../src/domain/routing/session-reset.js';
 import { NEED_LASTS, type KeptState, type SessionUse } from '../../src/domain/routing/session-use.js';
 import { checkupWith, memberReport } from '../fakes/checkup.js';
@@ -34,13 +34,17 @@ async function factsOf(
 ): Promise<Facts> {
   const cluster = new FakeCluster();
   const [usual = assert.fail()] = (await cluster.proxies.list()).proxies;
-  cluster.proxies.put({ ...usual, pools: { lacks: [], template: [] }, ...proxy });
+  cluster.proxies.put({ ...usual, pools: { lacks: [], template: [], hasModes: true }, ...proxy });
   const { facts } = await healthyFacts(cluster);
   return withInspection(facts, member, (node) => ({ ...node, checkup: checkupWith(server) }));
 }
 
-function native(facts: Facts): Facts {
-  const value = { members: [], reports: [memberReport('pg01', { obeys: true })] } as unknown as Coordination;
+function native(facts: Facts, pools: object = { 'database.shop.pool-mode': 'transaction' }): Facts {
+  const value = {
+    members: [],
+    reports: [memberReport('pg01', { obeys: true })],
+    spec: { ...EMPTY_SPEC, pools },
+  } as unknown as Coordination;
   return { ...facts, coordination: { kind: 'answer', value } };
 }
 
@@ -68,7 +72,9 @@ describe('pgcm status about pooled clients that keep state', () => {
 
   it('puts no odd name of a database into the command', async () => {
     const database = 'a; b';
-    const facts = native(await factsOf(pooling(database), { keptState: [{ ...setting, database }] }));
+    const facts = native(await factsOf(pooling(database), { keptState: [{ ...setting, database }] }), {
+      'pool-mode': 'transaction',
+    });
     assertOnly(facts, 'forbids', [
       'pooled-session-state',
       [],
@@ -116,20 +122,6 @@ describe('pgcm status about pooled clients that keep state', () => {
     ]);
     assertOnly(await reporting('use 6433'), 'forbids', ['pooled-session-state', ['app01'], app]);
   });
-});
-
-it('the roles that keep state include sessions and old counts, but no dump and no direct client', async () => {
-  const keptState = [
-    { ...setting, age: 2 * NEED_LASTS },
-    { ...setting, database: 'blog' },
-  ];
-  const sessionUses = [use(1), use(2, { user: 'backup', feature: 'dump' }), use(3, { user: 'direct' })];
-  const facts = await factsOf({ backends: { pooled: [], sessions: [1, 2] } }, { keptState, sessionUses });
-  assert.deepEqual(rolesKeepingState(facts, 'shop'), [{ ...app, features: ['listen', 'setting'] }]);
-  assert.deepEqual(
-    rolesKeepingState(facts).map(({ database }) => database),
-    ['shop', 'blog'],
-  );
 });
 
 it('each reset fits into what PgBouncer can send', () => {

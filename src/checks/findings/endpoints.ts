@@ -8,6 +8,9 @@ import { ofEndpoints } from '../../domain/problems/findings/endpoints.js';
 import { ofProxy, unprefixed } from '../../domain/problems/findings/phrases.js';
 import { foreign } from '../../domain/problems/problem.js';
 
+import { carriedPids } from '../relay/backends.js';
+
+export { carriedPids };
 export { countSessions } from '../../domain/problems/findings/endpoints.js';
 
 /** Notices about the three ways to connect. None of them stands in the way of a switchover. */
@@ -16,10 +19,6 @@ export { countSessions } from '../../domain/problems/findings/endpoints.js';
 export function sessionPids(proxies: readonly ProxyState[]): ReadonlySet<number> {
   return new Set(proxies.flatMap(({ backends }) => backends?.sessions ?? []));
 }
-
-/** The same for the sessions that the relays carry. */
-export const carriedPids = (proxies: readonly ProxyState[]): ReadonlySet<number> =>
-  new Set(proxies.flatMap(({ backends }) => backends?.carried ?? []));
 
 /** The same for the sessions that a switchover closes. */
 export const directSessionPids = (proxies: readonly ProxyState[]): ReadonlySet<number> =>

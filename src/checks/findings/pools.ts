@@ -1,4 +1,6 @@
 import type { ConnectionSlots } from '../../domain/checks/checkup.js';
+import { spareSlots } from '../../domain/relay/lanes.js';
+import { carriedPids } from '../relay/backends.js';
 import { describeShutOut } from '../../domain/routing/client-names.js';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { closedLoginFindings, holdLimitFindings } from '../client-limits.js';
@@ -57,7 +59,8 @@ function usedSlots(facts: Facts): readonly Finding[] {
     if (slots === undefined || slots.used < NEARLY_ALL * forClients(slots)) return [];
     const cure = raiseTo(facts, node.name, 1.5 * slots.total);
     const found = ofPools('connections-run-out', node.name, { ...slots, ...cure });
-    return slots.used >= forClients(slots) && node === primaryNode(facts) ? found : asNotice(found);
+    const spare = carriedPids(proxiesOf(facts)).size > 0 ? spareSlots(slots.total) : 0;
+    return slots.used >= forClients(slots) - spare && node === primaryNode(facts) ? found : asNotice(found);
   });
 }
 

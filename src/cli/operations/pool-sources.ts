@@ -1,4 +1,5 @@
 import { nodeApi } from '../../adapters/grpc/client.js';
+import { unpackClients } from '../../adapters/grpc/observation.js';
 import type { DatabaseOrder } from '../../adapters/postgres/databases/orders.js';
 import { apiIdentity, proxyRegistry } from '../../daemons/parts.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
@@ -39,6 +40,29 @@ export function poolSources(
       const { checkup } = await api.inspect(ANSWER_LIMIT, signal).finally(() => api.close());
       if (checkup?.server?.connections !== undefined) return checkup.server.connections;
       throw new PgcmError('unavailable', `${primary} does not report its max_connections`);
+    },
+    async keepState(signal) {
+      const api = await primaryApi();
+      try {
+        // Only the relays can see a SET. PostgreSQL's statistics also know the clients that have left.
+        const order = { api: api.endpoint, wait: ANSWER_LIMIT, surveys: true };
+        const [{ checkup }, answers = []] = await Promise.all([
+          api.inspect(ANSWER_LIMIT, signal),
+          api.collectClients?.(order, 3 * ANSWER_LIMIT, signal),
+        ]);
+        const lists = await Promise.all(
+          answers.flatMap(({ data }) => (data.length === 0 ? [] : unpackClients(data))),
+        );
+        const counted = (checkup?.server?.keptState ?? []).filter(
+          ({ feature }) => feature !== 'advisory-lock',
+        ); // Migrations take those on port 6433.
+        return [
+          ...lists.flat().flatMap(({ keepState = [] }) => keepState),
+          ...counted.map(({ user: role, database }) => ({ role, database })),
+        ];
+      } finally {
+        api.close();
+      }
     },
     async plainClients(signal) {
       // The PgBouncers of a proxy that is down may have clients too, so any gap counts.

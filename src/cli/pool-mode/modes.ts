@@ -9,7 +9,7 @@ type Hosts = readonly Pick<ProxyState, 'pools'>[];
 type Change = Readonly<Record<'before' | 'after', Pick<Spec, 'pools'>>>;
 
 /** Stands for the databases without a mode of their own. */
-export const OTHER_DATABASES = '*';
+const OTHER_DATABASES = '*';
 
 export const WHAT_POOLING_DROPS: readonly string[] = [
   'After each transaction, a pooled client silently loses SET and SET ROLE. Drivers send those for a schema or an isolation level.',
@@ -24,20 +24,23 @@ export function modeOf(rules: PoolRules, hosts: Hosts, database: string): string
   return own === 'statement' ? own : 'transaction';
 }
 
+export function becomesPooled({ before, after }: Change, hosts: Hosts, database: string): boolean {
+  const hasSessions = ({ pools }: Change['before'], host: Hosts[number]): boolean =>
+    modeOf(poolRulesOf(pools), [host], database) === 'session';
+  return hosts.some((host) => hasSessions(before, host) && !hasSessions(after, host));
+}
+
 /** The databases whose clients change their mode. */
 export function modeChanges(
-  change: Change,
+  { before, after }: Change,
   hosts: Hosts,
 ): Record<'toPooling' | 'toSessions', readonly string[]> {
-  const [before, after] = [poolRulesOf(change.before.pools), poolRulesOf(change.after.pools)];
-  const names = [...new Set([OTHER_DATABASES, ...before.database.keys(), ...after.database.keys()])];
-  const changing = (from: PoolRules, to: PoolRules): readonly string[] =>
-    names.filter((name) =>
-      hosts.some(
-        (host) => modeOf(from, [host], name) === 'session' && modeOf(to, [host], name) !== 'session',
-      ),
-    );
-  return { toPooling: changing(before, after), toSessions: changing(after, before) };
+  const named = [before, after].flatMap(({ pools }) => [...poolRulesOf(pools).database.keys()]);
+  const names = [...new Set([OTHER_DATABASES, ...named])];
+  return {
+    toPooling: names.filter((name) => becomesPooled({ before, after }, hosts, name)),
+    toSessions: names.filter((name) => becomesPooled({ before: after, after: before }, hosts, name)),
+  };
 }
 
 export function modeNotes(change: Change, hosts: Hosts): readonly string[] {

@@ -14,8 +14,9 @@ import { pgbouncerSockets } from '../../config/relations.js';
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import type { ClientsRequest } from '../../domain/observation/clients.js';
-import { tallyOf, type RelayLane, type SessionTally } from '../../domain/relay/lanes.js';
+import { groupsOf } from '../../domain/groups.js';
+import type { ClientsRequest, EndpointClients } from '../../domain/observation/clients.js';
+import { asText, tallyOf, type RelayLane } from '../../domain/relay/lanes.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
@@ -44,10 +45,8 @@ export function clientAnswers(
     await sleep(Math.random() * spread, signal);
     const lists = consoles.map(async ({ name, admin }) => {
       const lane = lanes[name];
-      // A switchover leaves most readers where they are.
-      const survey =
-        surveys === true && name !== 'read-only' && lane ? await surveyOf(lane, signal) : undefined;
-      return { ...(await listClients(name, admin, config['pgbouncer-database'], signal, lane)), survey };
+      const found = surveys === true && lane !== undefined && (await surveyOf(lane, signal));
+      return { ...(await listClients(name, admin, config['pgbouncer-database'], signal, lane)), ...found };
     });
     const parts = await packClients(await Promise.all(lists));
     // The proxy must start even if it may not read the API's key or token, so it reads them only now.
@@ -94,11 +93,24 @@ export function clientAnswers(
   };
 }
 
-async function surveyOf(lane: RelayLane, signal: AbortSignal): Promise<SessionTally> {
+async function surveyOf(
+  lane: RelayLane,
+  signal: AbortSignal,
+): Promise<Pick<EndpointClients, 'survey' | 'keepState'>> {
   await lane.survey(undefined, signal);
   const { sessions } = await lane.report(signal);
   const closed = sessions.filter(({ obstacle }) => obstacle !== undefined);
-  return tallyOf(sessions.length - closed.length, closed);
+  const keeping = groupsOf(
+    sessions.filter(({ keepsState }) => keepsState),
+    ({ user, database }) => [user, database],
+  );
+  return {
+    // A switchover leaves most readers where they are, and the session endpoint is never pooled.
+    ...(lane.name !== 'read-only' && { survey: tallyOf(sessions.length - closed.length, closed) }),
+    ...(lane.name !== 'session' && {
+      keepState: keeping.map(([one]) => ({ role: asText(one.user), database: asText(one.database) })),
+    }),
+  };
 }
 
 /** Each has a connection of its own, so that a long list does not delay a pause. */

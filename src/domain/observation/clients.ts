@@ -53,6 +53,8 @@ export interface EndpointClients {
   readonly servers: readonly string[];
   /** After a survey: what a move would do to the sessions of the relay. */
   readonly survey?: SessionTally | undefined;
+  /** After a survey: the roles whose sessions have what a pooled client would lose. */
+  readonly keepState?: readonly Pick<ListedClient, 'role' | 'database'>[] | undefined;
   /** Empty if it has answered. */
   readonly error: string;
 }

@@ -3,12 +3,12 @@
  * tracked setting whose value differs from what the server has reported. So the relay reports a placeholder for those
  * that PostgreSQL does not report. Each login has its own, so the SET names them all, except those that are too long.
  */
-import { createHash, randomBytes } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import { LoginRefusal } from './refusal.js';
 
 export type LoginSettings = ReadonlyMap<string, string>;
 
-const PLACEHOLDER = /^unset:([\w-]{4})[\w-]{8}$/;
+const PLACEHOLDER = /^unset:[\w-]{12}$/;
 
 /** PgBouncer does not quote search_path. Before 1.26, it puts a zero byte for the semicolon after a long one. */
 const STATEMENT =
@@ -28,8 +28,6 @@ export const isPlaceholder = (value: string): boolean => PLACEHOLDER.test(value)
 export interface PassedSettings {
   readonly settings: LoginSettings;
   readonly statements: number;
-  /** Whether PgBouncer has welcomed the client with defaults that are no longer true. Undefined if nothing shows it. */
-  readonly isStale: boolean | undefined;
   readonly refusal: LoginRefusal | undefined;
 }
 
@@ -39,18 +37,12 @@ export class Placeholders {
   readonly report: LoginSettings;
   readonly #tracked: readonly string[];
   readonly #unreported: readonly string[];
-  readonly #digest: string;
 
   constructor(defaults: LoginSettings, tracked: readonly string[]) {
     const reported = new Set(defaults.keys().map((name) => name.toLowerCase()));
-    const replayed = [...defaults].filter(([name]) => BUILT_IN.test(name) || tracked.includes(name));
-    this.#digest = createHash('sha256')
-      .update(replayed.map(String).sort().join('\0'))
-      .digest('base64url')
-      .slice(0, 4);
     this.#tracked = tracked;
     this.#unreported = tracked.filter((name) => !reported.has(name.toLowerCase()));
-    const placeholder = `unset:${this.#digest}${randomBytes(6).toString('base64url')}`;
+    const placeholder = `unset:${randomBytes(9).toString('base64url')}`;
     const all = [...defaults, ...this.#unreported.map((name) => [name, placeholder] as const)];
     const size = ([name, value]: readonly [string, string]): number => name.length + value.length;
     this.report = new Map(all.sort((one, other) => size(other) - size(one)));
@@ -61,9 +53,8 @@ export class Placeholders {
     const statements = [...sql.matchAll(STATEMENT)];
     const all = new Map(statements.map(({ groups = {} }) => entryOf(groups)));
     const isWhole = statements.reduce((sum, [text]) => sum + text.length, 0) === sql.length;
-    const [digest] = [...all.values()].flatMap((value) => PLACEHOLDER.exec(value ?? '')?.[1] ?? []);
     const listMark = this.#tracked.at(-1) ?? '';
-    const isBouncers = digest !== undefined || all.has(listMark);
+    const isBouncers = all.values().some((value) => isPlaceholder(value ?? '')) || all.has(listMark);
     if (!isBouncers && !(isWhole && all.size > 0 && all.entries().every((one) => this.#isUsual(...one))))
       return undefined;
     const settings = new Map(
@@ -79,8 +70,7 @@ export class Placeholders {
       const text = `the startup parameter "${skipped}" is too long for PgBouncer, which passes on 125 bytes. Use SET or ALTER ROLE`;
       refusal = new LoginRefusal('54000', text);
     }
-    const isStale = digest === undefined ? undefined : digest !== this.#digest;
-    return { settings, statements: statements.length, isStale, refusal };
+    return { settings, statements: statements.length, refusal };
   }
 
   /** With an older PgBouncer or an earlier list, only the exact form shows that a SET is PgBouncer's. */

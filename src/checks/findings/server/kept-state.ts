@@ -1,18 +1,17 @@
 import { asNotice, type Finding } from '../../../domain/checks/finding.js';
 import { secondLoginOf } from '../../../domain/cluster/services.js';
 import { groupsOf } from '../../../domain/groups.js';
-import { mistakeInPool } from '../../../domain/operations/spec-pools.js';
+import { poolRulesOf } from '../../../domain/operations/spec-pools.js';
 import { ofEndpoints } from '../../../domain/problems/findings/endpoints.js';
 import { unprefixed } from '../../../domain/problems/findings/phrases.js';
+import { givesSessions } from '../../../domain/routing/pool-state.js';
 import {
   DUMP_TOOLS,
   NEED_LASTS,
   type KeptState,
-  type SessionFeature,
   type SessionUse,
 } from '../../../domain/routing/session-use.js';
-import { checkupOf, primaryInspection, proxiesOf, type Facts } from '../../observe.js';
-import { proxiedPids } from '../endpoints.js';
+import { checkupOf, primaryInspection, proxiesOf, valueOf, type Facts } from '../../observe.js';
 import { followsSpec } from '../pools.js';
 
 /** Clients that keep something in their connection between two transactions. */
@@ -26,28 +25,6 @@ export function needsSessionFindings(facts: Facts): readonly Finding[] {
   );
 }
 
-export interface RoleKeepingState {
-  readonly user: string;
-  readonly database: string;
-  readonly features: readonly SessionFeature[];
-}
-
-/**
- * The roles that have been seen to keep state, at any time and in either mode. Dumps do not count, because they can use port 6433.
- * @param database undefined means all
- */
-export function rolesKeepingState(facts: Facts, database?: string): readonly RoleKeepingState[] {
-  const proxied = proxiedPids(proxiesOf(facts));
-  const uses = [...counted(facts), ...present(facts).filter(({ pid }) => proxied.has(pid))].filter(
-    (use) => use.feature !== 'dump' && use.database === (database ?? use.database),
-  );
-  return groupsOf(uses, (use) => [use.user, use.database]).map((group) => ({
-    user: group[0].user,
-    database: group[0].database,
-    features: [...new Set(group.map(({ feature }) => feature))].sort(),
-  }));
-}
-
 const counted = ({ nodes }: Facts): readonly KeptState[] =>
   nodes.flatMap((node) => checkupOf(node)?.server?.keptState ?? []);
 
@@ -56,10 +33,17 @@ const present = (facts: Facts): readonly SessionUse[] =>
 
 /** Without a command, the template decides the mode, and the cure is the session endpoint. */
 function cureFor(facts: Facts, database: string): { readonly command?: string } {
-  if (!followsSpec(facts)) return {};
-  const own = `database.${database}.pool-mode`;
-  const isPlain = mistakeInPool(own, 'transaction') === undefined;
-  return { command: `pgcm config set ${isPlain ? own : 'pool-mode'}=session` };
+  const hosts = proxiesOf(facts).map(({ pools }) => pools);
+  if (!followsSpec(facts) || !hosts.every((setup) => setup?.hasModes)) return {};
+  const rules = poolRulesOf(valueOf(facts.coordination)?.spec?.pools);
+  // While all databases are pooled, no single one can have sessions.
+  const names = [
+    ...(hosts.every((setup) => givesSessions(rules, setup)) ? [] : ['pool-mode']),
+    ...(rules.database.get(database)?.mode === undefined ? [] : [`database.${database}.pool-mode`]),
+  ];
+  return names.length === 0
+    ? {}
+    : { command: `pgcm config set ${names.map((name) => `${name}=session`).join(' ')}` };
 }
 
 function presentUses(facts: Facts): readonly Finding[] {

@@ -24,6 +24,12 @@ const never = new AbortController().signal;
 
 const isReplication = ({ replication = 'none' }: ConsoleRow): boolean => replication !== 'none';
 
+/** The connections of the pools that have only such as PgBouncer will close. */
+const lastOfTheirPools = (servers: readonly ConsoleRow[]): readonly ConsoleRow[] =>
+  [...Map.groupBy(servers, ({ database, user }) => JSON.stringify([database, user])).values()]
+    .filter((pool) => pool.every((server) => Number(server['close_needed']) > 0))
+    .flat();
+
 /**
  * Only RECONNECT makes a pool forget the settings of its first login. It also interrupts the logins of its database, after
  * which PgBouncer refuses statements. So it is sent in a moment without logins, while the pools cannot grow. See "Failed
@@ -67,9 +73,10 @@ export class PgBouncerRenewer implements PoolRenewer {
     const left = new Set(names);
     const nextQuiet = async (before: Milliseconds): Promise<string | undefined> => {
       while (left.size > 0 && monotonic() < before) {
-        const busy = new Set(
-          (await this.#servers(signal)).filter(isInTheWay).map(({ database }) => database),
-        );
+        const servers = await this.#servers(signal);
+        // A pool that loses its last connection begins a login. One that still has it by half time has a long transaction.
+        const emptying = before - monotonic() > LONGEST_WAIT / 2 ? lastOfTheirPools(servers) : [];
+        const busy = new Set([...servers.filter(isInTheWay), ...emptying].map(({ database }) => database));
         const quiet = left.values().find((name) => (canBeNamed(name) ? !busy.has(name) : busy.size === 0));
         if (quiet !== undefined) return quiet;
         await sleep(CHECK_INTERVAL, signal);

@@ -43,9 +43,11 @@ const SETTING = new RegExp(String.raw`^ ?(?:(?:session|local)(?: (?!\.)|(?=")))?
 const ARGUMENT =
   /^"? ?\( ?(?:cast ?\( ?(?=\S+ as ))?(?:'(\d+)'|\$(\d+))(?: ?:: ?(?:text|varchar)| as (?:text|varchar) ?\))? ?[,)]/;
 const IS_LOCAL = /^"? ?\((?:[^()]|\([^()]*\))*, ?true ?\)/;
-const AT_START = /(?:^|\b(?:begin|then|else|loop) )$/;
-const ROUTINE =
-  /(?:^|\b(?:begin|then|else|loop) )(?:do ?(?:'|language\b)|create (?:or replace )?(?:function|procedure)\b)/;
+const START = String.raw`(?:^|\b(?:begin|then|else|loop) )`;
+const AT_START = new RegExp(`${START}$`);
+const ROUTINE = new RegExp(
+  String.raw`${START}(?:do ?(?:'|language\b)|create (?:or replace )?(?:function|procedure)\b)`,
+);
 /** The conditions that include the error of currval. */
 const CATCHES = /\b(?:when|or) "?(?:others|object_not_in_prerequisite_state|sqlstate)\b/;
 // oxlint-disable-next-line no-control-regex

@@ -1,7 +1,7 @@
 import { CarryObstacle, type ObstacleReason } from '../obstacle.js';
 import { stringAt, valuesAt } from '../wire/frames.js';
 import { ANY_CLUE, Clues, keyOf, LONGEST_NAME, MOST_NAMES } from './clues.js';
-import { IMPLICIT, type Loss, type Reach, type StoredCode } from './stored-code.js';
+import { IMPLICIT, type StateLoss, type CodeReach, type StoredCode } from './stored-code.js';
 
 /** How much of a message the relay looks at in one piece. It keeps no longer unnamed statement. */
 export const WINDOW = 65_536;
@@ -15,7 +15,7 @@ const LITERAL_SETTINGS = /^(?:client_encoding|DateStyle|IntervalStyle|TimeZone)$
 const OTHER_QUOTING =
   /^(?:standard_conforming_strings off|client_encoding (?:SJIS|SHIFT_JIS_2004|BIG5|GBK|GB18030|UHC|JOHAB))$/;
 
-const REASONS: Readonly<Record<Loss, ObstacleReason>> = {
+const REASONS: Readonly<Record<StateLoss, ObstacleReason>> = {
   sequence: 'sequence-value',
   setting: 'unknown-setting',
   seed: 'seed',
@@ -49,8 +49,8 @@ export class StateEvidence {
   /** An opaque routine that the session may have run, if it has loaded PL/pgSQL. */
   #plpgsqlDoubt: string | undefined;
   /** What a move would leave behind, and what one has. The session is closed before it could notice. */
-  readonly #risks: Set<Loss> = new Set(['sequence']);
-  #losses: readonly Loss[] = NONE;
+  readonly #risks: Set<StateLoss> = new Set(['sequence']);
+  #losses: readonly StateLoss[] = NONE;
   #lostStatements = new Set<string>();
   /** The routines that the relay had read, and that have been removed since this backend's login. */
   #knownRemovals = 0;
@@ -221,7 +221,7 @@ export class StateEvidence {
 
   /** Notes that the session may run the code with these keys. */
   #meet(
-    keysOf: (reach: Reach, kind: 'opaque' | 'opaquePlpgsql' | 'setsAnyLocally') => Iterable<string>,
+    keysOf: (reach: CodeReach, kind: 'opaque' | 'opaquePlpgsql' | 'setsAnyLocally') => Iterable<string>,
   ): void {
     const [opaque, plpgsql, local] = (['opaque', 'opaquePlpgsql', 'setsAnyLocally'] as const).map((kind) => {
       const reach = this.code?.[kind];
@@ -233,14 +233,14 @@ export class StateEvidence {
   }
 
   /** The loss that a text could notice. */
-  #noticed(clues: Clues | undefined): Loss | undefined {
+  #noticed(clues: Clues | undefined): StateLoss | undefined {
     const { code } = this;
     if (clues === undefined || code === undefined || this.#losses === NONE) return undefined;
     const isOpaque = clues.doubt?.reason === 'opaque-code';
     const isNew = (name: string): boolean => !this.names.has(name) && !code.names.has(name);
     if (this.#lostStatements.values().some((name) => name !== '' && isExecuted(name, clues.executed)))
       return 'statement';
-    const direct: Record<Loss, boolean> = {
+    const direct: Record<StateLoss, boolean> = {
       sequence: clues.catches && (clues.readsSequence || code.readsSequence || isOpaque),
       setting: isOpaque || clues.readsAny || clues.reads.values().some(isNew),
       seed: isOpaque || clues.readsRandom,

@@ -74,6 +74,7 @@ export async function readLogin(backend: Backend): Promise<{ defaults: string }>
 
 const NO_SUCH_STATEMENT = '26000';
 const MOST_STALE = 100;
+const STALE_CLASSES = ['0A', '22', '3F', '42'];
 
 const IDENTITY = [ask.statement('SHOW role'), ask.statement('SHOW statement_timeout')];
 const AS_LOGIN_USER = ask.statement('SET LOCAL SESSION AUTHORIZATION DEFAULT');
@@ -188,8 +189,8 @@ const hasTime = (text: string): boolean =>
  * that the client can still close it.
  * @throws CarryObstacle after an error of another kind, because waits for locks would add up
  */
-export function standIn(name: string, error: string, all: readonly CarriedStatement[]): CarriedStatement {
-  if (!/^(?:0A|22|3F|42)/.test(error) || all.filter(({ isLost }) => isLost).length >= MOST_STALE)
+export function standIn(name: string, code: string, all: readonly CarriedStatement[]): CarriedStatement {
+  if (!STALE_CLASSES.includes(code.slice(0, 2)) || all.filter(({ isLost }) => isLost).length >= MOST_STALE)
     throw new CarryObstacle('prepared-statement', name);
   return { name, text: '', isFromSql: false, parameters: '\0\0', columns: '', isLost: true };
 }

@@ -74,10 +74,10 @@ const USES = statement(`
 export const IMPLICIT = '';
 
 /** The keys of all that can lead to some code, each with the name of that code. */
-export type Reach = ReadonlyMap<string, string>;
+export type CodeReach = ReadonlyMap<string, string>;
 
 /** What a move can leave behind without closing the session. */
-export type Loss = 'sequence' | 'setting' | 'seed' | 'statement';
+export type StateLoss = 'sequence' | 'setting' | 'seed' | 'statement';
 
 export interface StoredCode {
   /** The custom settings that it names. */
@@ -85,11 +85,11 @@ export interface StoredCode {
   /** One entry for each version of a routine. */
   readonly versions: ReadonlySet<string>;
   /** Code that can leave state which the relay cannot read. That in PL/pgSQL has to load its library first. */
-  readonly opaque: Reach;
-  readonly opaquePlpgsql: Reach;
-  readonly setsAnyLocally: Reach;
+  readonly opaque: CodeReach;
+  readonly opaquePlpgsql: CodeReach;
+  readonly setsAnyLocally: CodeReach;
   /** Code that would notice each kind of loss without an error that the relay sees. */
-  readonly notices: Readonly<Record<Loss, Reach>>;
+  readonly notices: Readonly<Record<StateLoss, CodeReach>>;
   readonly readsSequence: boolean;
   readonly hasOpaqueRelation: boolean;
   /** All keys of the above. */
@@ -163,7 +163,7 @@ function summarize([routines = [], calls = [], uses = []]: readonly BackendRow[]
       linkRelations(userKey(user), ANY_NAME);
     } else link(keyOf(used), userKey(user));
   }
-  const reach = (isWanted: (piece: Piece) => boolean): Reach => {
+  const reach = (isWanted: (piece: Piece) => boolean): CodeReach => {
     const found = new Map(pieces.filter(isWanted).map(({ key, name }) => [key, name]));
     for (const [key, name] of found) for (const user of users.get(key) ?? []) found.getOrInsert(user, name);
     return found;

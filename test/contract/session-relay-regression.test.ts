@@ -119,8 +119,9 @@ async function saveCluster(): Promise<() => Promise<void>> {
   };
 }
 
+/** PgBouncer says `invalid server parameter` if the connection ends while it sets the client's parameters. */
 const FAREWELL =
-  /^(?:FATAL: +(?:57P01|08P01|.*pgcm cannot carry|server conn crashed)|server closed the connection|\tThis probably means|\tbefore or while|no connection to the server|invalid socket|connection to server was lost).*\n/gm;
+  /^(?:FATAL: +(?:57P01|08P01|.*pgcm cannot carry|server conn crashed|invalid server parameter)|server closed the connection|\tThis probably means|\tbefore or while|no connection to the server|invalid socket|connection to server was lost).*\n/gm;
 
 /** Whether a file's output is one of those that PostgreSQL expects, up to the end of its connection. */
 function endsClosed(file: string): boolean {
@@ -129,9 +130,11 @@ function endsClosed(file: string): boolean {
   const variants = readdirSync(inFolder('expected')).filter(
     (name) => name.replace(/(?:_\d)?\.out$/, '') === file,
   );
+  const expected = variants.map((name) => readFileSync(inFolder('expected', name), 'latin1'));
+  // The end can also come after the last statement.
+  if (expected.includes(answers)) return true;
   return (
-    output.endsWith('connection to server was lost\n') &&
-    variants.some((name) => readFileSync(inFolder('expected', name), 'latin1').startsWith(answers))
+    output.endsWith('connection to server was lost\n') && expected.some((one) => one.startsWith(answers))
   );
 }
 

@@ -10,7 +10,8 @@ if (Number.parseInt(process.versions.node, 10) < 26) {
 }
 
 if (process.argv.length === 3 && process.argv[2] === 'relay') {
-  await import(new URL('relay.js', import.meta.url).href);
+  const { loadInSmallHeap } = await import('./util/small-heap.js');
+  await loadInSmallHeap(() => import(new URL('relay.js', import.meta.url).href), 'for-good');
 } else {
   // The daemons change V8's flags, and no entry of the cache fits those.
   if (!process.argv.some((word) => word === 'supervise' || word === 'proxy'))

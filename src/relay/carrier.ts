@@ -1,3 +1,4 @@
+import { SPARE_BACKEND } from '../domain/routing/readers.js';
 import type { Milliseconds } from '../domain/time.js';
 import { CarryObstacle } from './obstacle.js';
 import type { RelayOrders } from './orders.js';
@@ -5,6 +6,7 @@ import { readLogin, type CarriedState } from './state/read-state.js';
 import { restoreState } from './state/restore-state.js';
 import { Backend } from './wire/backend.js';
 import { connectTo, isSameTarget, startupFor, type RelayTarget } from './wire/connect.js';
+import { frame } from './wire/frames.js';
 import type { FirstLogin } from './wire/login.js';
 
 export const LOGIN_TIMEOUT: Milliseconds = 15_000;
@@ -32,7 +34,7 @@ export class Carrier {
   async prepare(server: RelayTarget, orders: RelayOrders): Promise<void> {
     this.keepOnly([server]);
     const stop = new AbortController();
-    this.#spare ??= { server, stop, backend: this.#logIn(server, orders, stop.signal) };
+    this.#spare ??= { server, stop, backend: this.#logIn(server, orders, stop.signal, SPARE_BACKEND) };
     await this.#spare.backend;
   }
 
@@ -76,7 +78,7 @@ export class Carrier {
     }
   }
 
-  async #logIn(server: RelayTarget, orders: RelayOrders, stop: AbortSignal): Promise<Backend> {
+  async #logIn(server: RelayTarget, orders: RelayOrders, stop: AbortSignal, mark?: string): Promise<Backend> {
     const authenticate = await this.#login.again(orders.secrets.get(this.#login.user));
     const signal = AbortSignal.any([stop, AbortSignal.timeout(LOGIN_TIMEOUT)]);
     const socket = await connectTo(server, orders.tls, signal).catch((error: unknown) => {
@@ -89,6 +91,7 @@ export class Carrier {
       backend.borrow();
       await backend.ask([startupFor(server, this.#login.startup)], authenticate);
       if ((await readLogin(backend)).defaults !== this.defaults) throw new CarryObstacle('login-defaults');
+      if (mark !== undefined) await backend.ask([frame('Q', mark)]);
       return backend;
     } catch (error) {
       socket.destroy();

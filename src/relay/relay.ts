@@ -19,6 +19,8 @@ import { FirstLogin } from './wire/login.js';
 /** PostgreSQL's own limit, and as much for the placeholders that PgBouncer adds for a replication client. */
 const LONGEST_STARTUP = 20_000;
 const BACKGROUND_JOBS = 2;
+/** Each takes about 65 kB. The other sessions log in when they move. */
+const MOST_EARLY_LOGINS = 400;
 const HEAD_START: Milliseconds = 1_000;
 const REMEMBERED_CLOSINGS = 1_000;
 
@@ -100,7 +102,8 @@ export class SessionRelay {
     for (const session of this.#sessions) session.follow();
     if (orders.next === undefined || (next !== undefined && isSameTarget(next, orders.next))) return;
     this.survey();
-    for (const session of this.#sessions) this.later(() => session.logInEarly());
+    for (const session of this.#sessions.values().take(MOST_EARLY_LOGINS))
+      this.later(() => session.logInEarly());
   }
 
   /** Reads each session, so that the report can tell which ones a move would close. */

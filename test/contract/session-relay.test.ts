@@ -6,6 +6,7 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { createSecureContext } from 'node:tls';
+import { READERS_QUERY } from '../../src/domain/routing/readers.js';
 import type { RelayOrders } from '../../src/relay/orders.js';
 import { eventually, stays } from '../support/eventually.js';
 import { selfSigned } from '../support/self-signed.js';
@@ -280,6 +281,8 @@ describe('the relay', () => {
     site.order({ next: site.other });
     await site.settled();
     assert.equal(await backends(), 2);
+    // A standby does not wait for such a login to leave.
+    assert.equal(await site.sql(`SELECT sessions FROM (${READERS_QUERY}) AS readers`), 1);
     const lastUse = `SELECT state_change::text FROM pg_stat_activity WHERE pid = ${sessions()[0]?.pid ?? 0}`;
     const read = await site.sql(lastUse);
     site.order(PAUSE);

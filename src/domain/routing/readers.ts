@@ -18,12 +18,15 @@ export interface Readers {
   readonly oldest: Milliseconds | undefined;
 }
 
+/** The last statement of a backend that a relay has opened ahead of a move. No reader uses it. */
+export const SPARE_BACKEND = '-- pgcm: waits for a session';
+
 /** Returns `Readers`. PgBouncer connects through TCP, even on the same host. pgcm's own sessions are no readers. */
 export const READERS_QUERY = `
   SELECT count(*)::int AS sessions, 1000 * extract(epoch FROM clock_timestamp() - min(xact_start))::float8 AS oldest
   FROM pg_stat_activity
   WHERE backend_type = 'client backend' AND client_addr IS NOT NULL AND pid <> pg_backend_pid()
-    AND usename !~ '^pgcm' AND application_name !~ '^pgcm'`;
+    AND usename !~ '^pgcm' AND application_name !~ '^pgcm' AND query IS DISTINCT FROM '${SPARE_BACKEND}'`;
 
 /** Every proxy has sent its readers elsewhere after this time. A session that is still there connects directly. */
 const PROXIES_REACT_WITHIN: Milliseconds = 4_000;

@@ -152,9 +152,9 @@
   tasks:
     - name: Refuse a key that would be ignored
       ansible.builtin.fail:
-        msg: 'The database {{ item.key }} can have only the keys network and pool_size.'
+        msg: 'The database {{ item.key }} can have only the keys network, pool_mode and pool_size.'
       loop: '{{ pgcm_databases | default({}, true) | dict2items }}'
-      when: wish.keys() | difference(['network', 'pool_size']) | length > 0
+      when: wish.keys() | difference(['network', 'pool_mode', 'pool_size']) | length > 0
 
     - name: Apply pgcm_databases
       # The passwords go only into the file, so the output has none.
@@ -163,6 +163,7 @@
           pgcm database add {{ item.key | quote }} --json
           --passwords-file {{ pgcm_passwords_file | default('/root/pgcm-passwords') | quote }}
           {{ '--network ' ~ ([wish.network] | flatten | join(',') | quote) if 'network' in wish else '' }}
+          {{ '--pool-mode ' ~ (wish.pool_mode | quote) if 'pool_mode' in wish else '' }}
           {{ '--pool-size ' ~ (wish.pool_size | string | quote) if 'pool_size' in wish else '' }}
           {{ '--dry-run' if ansible_check_mode else '' }}
       loop: '{{ pgcm_databases | default({}, true) | dict2items }}'

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { after, afterEach, before, describe, it } from 'node:test';
 import type { Client, ClientConfig } from 'pg';
+import { inspectBouncer } from '../../src/adapters/pgbouncer/pausing/inspect-bouncer.js';
 import { poolsMark } from '../../src/domain/operations/spec-pools.js';
 import type { Values } from '../../src/domain/operations/spec.js';
 import { sessionReset } from '../../src/domain/routing/session-reset.js';
@@ -66,6 +67,16 @@ async function switchOver(...waiting: readonly Client[]): Promise<readonly unkno
 }
 
 describe('a host whose clients get sessions', () => {
+  it('sees no obstacle to a pause in a database whose clients have left', async () => {
+    await start('session');
+    await (await client({ database: 'shop' })).end();
+    const { bouncer } = host.pooled;
+    const signal = AbortSignal.timeout(20_000);
+    await eventually(async () => !(await bouncer.databases(signal)).some(({ name }) => name === 'shop'));
+    const { inspection } = await inspectBouncer(bouncer, () => 'all', 5_000, signal);
+    assert.deepEqual([inspection.error, inspection.sessionPooled], ['', []]);
+  });
+
   it('gives more sessions than a pool has connections, with the settings of their strings, and carries them', async () => {
     await start('session');
     const all = [await client({ options: '-c search_path=shop -c jit=off' }), await client(), await client()];

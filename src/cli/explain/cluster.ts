@@ -11,7 +11,7 @@ export const clusterGroup = {
     },
     'no-primary': {
       means: 'The cluster has no primary.',
-      risk: 'Nobody can write. Pooled clients wait, and get errors after `hold-timeout`.',
+      risk: 'Nobody can write. Clients wait, and get errors after `hold-timeout`.',
       cure: 'A failover may be under way, so run `pgcm status` again. It shows what each member waits for. Promote no member by hand.',
       see: ['troubleshooting.md#the-primary-is-lost'],
     },

@@ -6,7 +6,7 @@ export const proxiesGroup = {
     'session-pooling': {
       means: 'Some clients use session pooling.',
       risk: 'A pause would wait until they disconnect.',
-      cure: 'Use transaction pooling, and the session endpoint for such clients.',
+      cure: 'If the relay is down, start it. In a setup by hand, use transaction pooling, and the session endpoint for such clients.',
       see: ['connect.md'],
     },
     'query-wait-timeout': {

@@ -41,7 +41,7 @@ export const operationTexts = {
   restart: {
     summary: 'restart PostgreSQL on all members, without a failed query',
     about: [
-      'Restarts the standbys one at a time, and then moves the primary, which restarts it. Pooled clients wait once. ' +
+      'Restarts the standbys one at a time, and then moves the primary, which restarts it. Clients wait once. ' +
         'If a member does not start, pgcm restores the last working settings, and restarts no other member.',
       NATIVE,
     ],
@@ -85,7 +85,7 @@ export const operationTexts = {
   upgrade: {
     summary: 'upgrade PostgreSQL to a later major version',
     about: [
-      'pgcm checks all members, does a trial run on a copy of the schema, and runs pg_upgrade while pooled clients wait. One standby ' +
+      'pgcm checks all members, does a trial run on a copy of the schema, and runs pg_upgrade while clients wait. One standby ' +
         'keeps the old version until --finish. --back returns to it, and loses all commits since the upgrade.',
       'Requires cluster-manager = "native".',
     ],

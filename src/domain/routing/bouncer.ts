@@ -43,6 +43,8 @@ export interface BouncerPool {
   readonly poolMode: PoolMode | undefined;
   /** Whether the last rehearsal has found its login closed. Its clients then wait in vain, through no fault of the cluster. */
   readonly isClosed?: boolean;
+  /** Whether the relay holds its sessions. SHOW DATABASES leaves out an unused database of the line `*`. */
+  readonly isRelayed?: boolean;
 }
 
 /**

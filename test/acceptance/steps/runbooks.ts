@@ -89,6 +89,7 @@ export async function lock(hosts: Hosts): Promise<void> {
   const book = new Runbook('Clients wait for a pool');
   const primary = await primaryOf(hosts);
   const shell = shellOn(hosts, primary);
+  await hosts.check(primary, 'pgcm config set database.app.pool-mode=transaction --force', patient);
   await sql(hosts, 'app1', 'create table orders ()');
   const holder = hosts.run('app1', `${AS_APP} -c 'lock orders; select pg_sleep(300)'`, patient);
   const locks = "select count(*) from pg_locks where relation = 'orders'::regclass";
@@ -101,6 +102,7 @@ export async function lock(hosts: Hosts): Promise<void> {
   assert.match((await holder).stderr, /terminating connection/);
   assert.match((await readers).stdout, /actually processed: 30\/30/);
   await sql(hosts, 'app1', 'drop table orders');
+  await hosts.check(primary, 'pgcm config unset database.app.pool-mode', patient);
 }
 
 const pgbench = (clients: number): string =>

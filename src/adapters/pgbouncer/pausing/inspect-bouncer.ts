@@ -74,7 +74,8 @@ function sessionPooled(
 ): readonly string[] {
   const found = new Set<string>();
   for (const { name, poolMode } of databases) if ((poolMode ?? defaultMode) === 'session') found.add(name);
-  for (const { database, poolMode } of pools) if (poolMode === 'session') found.add(database);
+  for (const { database, poolMode, isRelayed } of pools)
+    if (poolMode === 'session' && isRelayed !== true) found.add(database);
   for (const { name, isRelayed } of databases) if (isRelayed === true) found.delete(name);
   return [...found].sort();
 }

@@ -53,7 +53,9 @@ export class RelayedPgBouncer extends PgBouncer {
   }
 
   override async pools(signal: AbortSignal, which?: 'all'): Promise<readonly BouncerPool[]> {
-    const pools = await super.pools(signal, which);
+    const pools = (await super.pools(signal, which)).map((pool) =>
+      this.#relays(pool.database) ? { ...pool, isRelayed: true } : pool,
+    );
     if (this.lane === undefined || !this.#mayHaveQueues) return pools;
     const queues = await this.lane.queues(signal);
     this.#mayHaveQueues = this.lane.isPaused || queues.length > 0;
@@ -132,6 +134,12 @@ export class RelayedPgBouncer extends PgBouncer {
     await reloadWithModes(bouncer, modes, signal);
   }
 
+  /** Whether the file leads the sessions of this database to the relay. */
+  #relays(database: string): boolean {
+    const sessions = this.#file?.written?.sessions;
+    return this.lane?.isUsable === true && (sessions?.get(database) ?? sessions?.get('*')) === true;
+  }
+
   async #look(file: LaneFile, signal: AbortSignal): Promise<ReadonlyMap<string, string>> {
     const settings = await this.settings(signal);
     file.running = settings.get('track_extra_parameters') ?? '';
@@ -186,7 +194,7 @@ export class RelayedPgBouncer extends PgBouncer {
     work: (direct: PauseScope) => Promise<void>,
   ): Promise<void> {
     const databases = this.lane === undefined ? [] : await this.databases(signal);
-    const isAllRelayed = this.lane?.isUsable === true && this.#file?.written?.sessions.get('*') === true;
+    const isAllRelayed = this.#relays('*');
     if (!isAllRelayed && !databases.some(({ isRelayed }) => isRelayed)) return work(scope);
     const direct = databases
       .filter(({ name, isRelayed }) => isRelayed !== true && (scope === 'all' || scope.includes(name)))

@@ -51,7 +51,7 @@ export const ofEndpoints = findings({
   'endpoint-broken': { 'endpoint-fails': (v: { endpoint: string; host: string; error: ForeignText }) => [`the ${v.endpoint} endpoint does not work: ${v.error.text}`,
     `run on ${v.host}: systemctl status pgcm-pgbouncer@${v.endpoint}`] },
   'endpoint-full': { 'endpoint-at-limit': (v: { endpoint: string; host: string; limit: number; command?: string }) => [`the ${v.endpoint} endpoint has reached its limit of ${v.limit} clients, and refuses new ones`,
-    `close some, ${v.endpoint === 'session' ? '' : 'or choose transaction pooling for a database with many idle clients, as docs/connect.md describes, '}or ${v.command === undefined ? `raise max_client_conn in ${v.endpoint}.local.ini beside pgbouncer.ini on ${v.host}` : `run: ${v.command}`}`] },
+    `close some, ${v.endpoint === 'session' ? '' : 'or choose transaction pooling for a database with many idle clients, as docs/connect.md describes, '}or ${v.command !== undefined ? `run: ${v.command}` : v.endpoint === 'pooled' ? 'raise host-sessions with pgcm config set' : `raise max_client_conn in ${v.endpoint}.local.ini beside pgbouncer.ini on ${v.host}`}`] },
   'public-endpoint': { 'listens-publicly': (v: Listening) => [`PgBouncer listens on a public address: ${places(v)}`,
     'unless a firewall protects its ports, run there: pgcm listen PRIVATE_ADDRESS'] },
   'absent-address': { 'listens-on-absent-address': (v: Listening) => [`PgBouncer listens on an address that its host lacks: ${places(v)}`,

@@ -11,7 +11,7 @@ export type Lacking = Record<'absent' | 'occupied' | 'inMaintenance' | 'reserve'
 export const STATUS = 'See: pgcm status';
 
 export const SWITCHOVER_EFFECT =
-  'Pooled clients wait for a moment, and clients of the session endpoint must reconnect once';
+  'Clients wait for a moment, and a session that cannot be carried must reconnect once';
 
 export const listed = (names: readonly string[]): string => names.join(', ');
 

@@ -22,7 +22,7 @@ export const describeRestart = ({ name, old }: HostReport): string =>
 const lost = ({ losses }: Losses): string => losses.map(({ text }) => text).join('; ');
 
 const inPlace = (primary: string, losses: Losses): string =>
-  `${primary} in place, because ${lost(losses)}. Pooled clients wait for some seconds, and the others must reconnect once`;
+  `${primary} in place, because ${lost(losses)}. Clients wait for some seconds, and a session that cannot be carried must reconnect once`;
 
 const forced = ({ leftOut }: LeftOut): string | false =>
   leftOut.length > 0 && `Left out, because of --force: ${listed(leftOut)}`;

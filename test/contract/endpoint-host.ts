@@ -18,6 +18,7 @@ import type { PauseRequest, ProxyState } from '../../src/domain/cluster/switchov
 import { BouncerAbilities } from '../../src/adapters/pgbouncer/abilities.js';
 import { PgBouncerIni } from '../../src/adapters/pgbouncer/pgbouncer-ini.js';
 import { RelayedPgBouncer } from '../../src/adapters/pgbouncer/relayed/relayed-bouncer.js';
+import type { Bouncer } from '../../src/domain/routing/bouncer.js';
 import { SiteCopy } from '../../src/adapters/pgbouncer/loading/site-copy.js';
 import { proxyDaemon } from '../../src/daemons/proxy/daemon.js';
 import { runServices } from '../../src/util/tasks/service-group.js';
@@ -48,6 +49,8 @@ export class EndpointHost {
   /** How often the present proxy has probed the primary. */
   probes = 0;
   state: ProxyState | undefined;
+  /** Port 6432, as the present proxy sees it. */
+  steered: Bouncer | undefined;
   readonly processes = new Map<EndpointName, ServerProcess>();
   /** The build of the next proxy. The relay's is `1`. */
   build = '1';
@@ -174,6 +177,7 @@ export class EndpointHost {
     const [bouncer = this.pooled.bouncer] = laneFile
       ? bouncersOf(options, { delaysPackets: false }, laneFile)
       : [];
+    this.steered = bouncer;
     const files = { abilities, configFile: iniFile, templateFile: this.file('template'), timeout };
     const waitingClients = new WaitingClients();
     const staged = stagedFiles({ timeout, waitingClients, log: this.log }, folder);

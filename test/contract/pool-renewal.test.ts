@@ -140,6 +140,8 @@ for (const version of ['new', 'old'] as const) {
     });
 
     it('fails no statement of busy, idle and passing clients in many renewals', async () => {
+      // A host has one renewer. A second one would let the pools grow in the middle of a renewal.
+      host.logins = undefined;
       await host.startProxy();
       const errors: unknown[] = [];
       const over = new AbortController();

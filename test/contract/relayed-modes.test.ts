@@ -70,7 +70,7 @@ describe('a host whose clients get sessions', () => {
   it('sees no obstacle to a pause in a database whose clients have left', async () => {
     await start('session');
     await (await client({ database: 'shop' })).end();
-    const { bouncer } = host.pooled;
+    const bouncer = host.steered ?? assert.fail();
     const signal = AbortSignal.timeout(20_000);
     await eventually(async () => !(await bouncer.databases(signal)).some(({ name }) => name === 'shop'));
     const { inspection } = await inspectBouncer(bouncer, () => 'all', 5_000, signal);

@@ -1,4 +1,4 @@
-import type { Bouncer } from '../../../domain/routing/bouncer.js';
+import type { Bouncer, BouncerPool } from '../../../domain/routing/bouncer.js';
 import type { KnownPool, PoolRenewer } from '../../../domain/routing/renewal.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { sleep } from '../../../util/time/deadline.js';
@@ -24,11 +24,14 @@ const never = new AbortController().signal;
 
 const isReplication = ({ replication = 'none' }: ConsoleRow): boolean => replication !== 'none';
 
-/** The connections of the pools that have only such as PgBouncer will close. */
-const lastOfTheirPools = (servers: readonly ConsoleRow[]): readonly ConsoleRow[] =>
-  [...Map.groupBy(servers, ({ database, user }) => JSON.stringify([database, user])).values()]
-    .filter((pool) => pool.every((server) => Number(server['close_needed']) > 0))
-    .flat();
+/** A pool that `mayLogIn` after so many checks has only idle clients, or a long transaction. */
+const SETTLING_CHECKS = 10;
+
+/** A pool that cannot grow still logs in once it is empty. While it has outdated connections, PgBouncer may close the others. */
+function mayLogIn({ database, user, clients = 0 }: BouncerPool, servers: readonly ConsoleRow[]): boolean {
+  const own = servers.filter((row) => row['database'] === database && row['user'] === user);
+  return clients > 0 && (own.length === 0 || own.some((row) => Number(row['close_needed']) > 0));
+}
 
 /**
  * Only RECONNECT makes a pool forget the settings of its first login. It also interrupts the logins of its database, after
@@ -71,12 +74,18 @@ export class PgBouncerRenewer implements PoolRenewer {
     const isInTheWay = (server: ConsoleRow): boolean =>
       isLogin(server) || isReplication(server) || (closesSessions && Boolean(server['link']));
     const left = new Set(names);
+    const unsettled = new Map<string, number>();
     const nextQuiet = async (before: Milliseconds): Promise<string | undefined> => {
       while (left.size > 0 && monotonic() < before) {
+        const pools = await this.#bouncer.pools(signal, 'all');
         const servers = await this.#servers(signal);
-        // A pool that loses its last connection begins a login. One that still has it by half time has a long transaction.
-        const emptying = before - monotonic() > LONGEST_WAIT / 2 ? lastOfTheirPools(servers) : [];
-        const busy = new Set([...servers.filter(isInTheWay), ...emptying].map(({ database }) => database));
+        const busy = new Set(servers.filter(isInTheWay).map(({ database }) => database));
+        for (const pool of pools) {
+          const key = JSON.stringify([pool.database, pool.user]);
+          const checks = mayLogIn(pool, servers) ? (unsettled.get(key) ?? 0) + 1 : 0;
+          unsettled.set(key, checks);
+          if (checks > 0 && checks <= SETTLING_CHECKS) busy.add(pool.database);
+        }
         const quiet = left.values().find((name) => (canBeNamed(name) ? !busy.has(name) : busy.size === 0));
         if (quiet !== undefined) return quiet;
         await sleep(CHECK_INTERVAL, signal);

@@ -6,8 +6,8 @@ import { programs } from './driver-programs.js';
 
 export const node = '/usr/lib/pgcm/bin/node';
 
-/** The ports of the endpoints that can write. */
-export const ports = { pooled: 6432, session: 6433 } as const;
+/** The ways to the primary. Port 6432 gives a session by default, and a pool if the database has `pool-mode=transaction`. */
+export const ports = { default: 6432, pooled: 6432, session: 6433 } as const;
 export type Endpoint = keyof typeof ports;
 
 export interface Client {
@@ -17,15 +17,21 @@ export interface Client {
   readonly command: string;
   /** A busy client hardly rests. It has the database `busy_ENDPOINT`, so the same program can also run in `app`. */
   readonly isBusy?: boolean;
+  /** Whether it gives its driver a schema, an isolation level and a timeout. Unless it is busy, it has the database `tenants`. */
+  readonly hasSettings?: boolean;
   /** Whether systemd starts the program again after a failure. */
   readonly restarts?: boolean;
 }
 
 export const busyDatabase = (endpoint: Endpoint): string => `busy_${endpoint}`;
 
+export function databaseOf({ endpoint, isBusy = false, hasSettings = false }: Client): string {
+  if (isBusy) return busyDatabase(endpoint);
+  return hasSettings ? 'tenants' : 'app';
+}
+
 /** Names the client's unit and its files. */
-export const idOf = ({ name, endpoint, isBusy }: Client): string =>
-  isBusy === true ? `${name}-${busyDatabase(endpoint)}` : name;
+export const idOf = (client: Client): string => `${client.name}-${databaseOf(client)}`;
 
 const jars = ['postgresql', 'HikariCP', 'slf4j-api', 'slf4j-nop'].map(
   (name) => `/usr/share/java/${name}.jar`,
@@ -35,8 +41,11 @@ export const clients: readonly Client[] = [
   { name: 'jdbc', endpoint: 'pooled', command: `java -cp .:${jars.join(':')} Jdbc` },
   { name: 'psycopg', endpoint: 'pooled', command: 'python3 with_psycopg.py' },
   { name: 'asyncpg', endpoint: 'pooled', command: 'python3 with_asyncpg.py' },
+  { name: 'django', endpoint: 'pooled', command: 'python3 with_django.py' },
+  { name: 'sqlalchemy', endpoint: 'pooled', command: 'python3 with_sqlalchemy.py' },
   { name: 'pgx', endpoint: 'pooled', command: './go-client pgx' },
   { name: 'postgresjs', endpoint: 'pooled', command: `${node} postgres-js.mjs` },
+  { name: 'knex', endpoint: 'pooled', command: `${node} with-knex.mjs` },
   { name: 'activerecord', endpoint: 'pooled', command: 'ruby active_record.rb' },
   { name: 'pdo', endpoint: 'pooled', command: 'php pdo.php 1 & php pdo.php 2 & php pdo.php 3' },
   { name: 'libpq', endpoint: 'session', command: './go-client libpq' },
@@ -65,13 +74,14 @@ export function url(endpoint: Endpoint, database = 'app'): string {
 
 /** Starts a program in the background. Its output goes to ID.out and ID.err. */
 export async function startProgram(hosts: Hosts, client: Client): Promise<void> {
-  const { endpoint, command, isBusy = false, restarts = false } = client;
+  const { endpoint, command, isBusy = false, hasSettings = false, restarts = false } = client;
   const id = idOf(client);
   const options = [
     `--unit=client-${id} --working-directory=${programs} -p Restart=${restarts ? 'on-failure' : 'no'}`,
     `-p StandardOutput=append:${programs}/${id}.out -p StandardError=append:${programs}/${id}.err`,
-    `--setenv=DATABASE_URL=${url(endpoint, isBusy ? busyDatabase(endpoint) : 'app')}`,
-    `--setenv=REST_MS=${isBusy ? 15 : 100}`,
+    `--setenv=DATABASE_URL=${url(endpoint, databaseOf(client))}`,
+    `--setenv=REST_MS=${isBusy ? 15 : 150}`,
+    ...(hasSettings ? ['--setenv=OWN_SETTINGS=1'] : []),
   ];
   await hosts.check('app1', `systemd-run ${options.join(' ')} sh -c '${command}'`);
 }

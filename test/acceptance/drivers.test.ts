@@ -10,6 +10,7 @@ import {
   between,
   busyDatabase,
   clients,
+  databaseOf,
   idOf,
   lastOutput,
   node,
@@ -19,7 +20,6 @@ import {
   url,
   workers,
   type Client,
-  type Endpoint,
   type Round,
   type Rounds,
 } from './driver-clients.js';
@@ -27,16 +27,24 @@ import { driverPackages } from './driver-packages.js';
 import { installPrograms, programs } from './driver-programs.js';
 import { primaryOf, sql, switchOver, untilWell, useShortSilence } from './installed-cluster.js';
 
-export const needsMachineAlone = 'eight clients in six languages run beside a whole cluster';
+export const needsMachineAlone = 'eleven clients in six languages run beside a whole cluster';
 
 const release = chooseRelease(undefined, process.env).name;
 const patient = { timeoutMs: 180_000 };
-const WRITTEN =
-  'create table written (id bigserial primary key, client text, worker int, n int, unique (client, worker, n))';
+/** A client that has lost its schema gets no error, but writes to the other table. */
+const TABLES = ['public', 'tenant']
+  .map(
+    (schema) => `create schema if not exists ${schema};
+      create table ${schema}.written (id bigserial primary key, client text, worker int, n int, unique (client, worker, n),
+        isolation text default current_setting('transaction_isolation'),
+        timeout text default current_setting('statement_timeout'),
+        server inet default inet_server_addr());`,
+  )
+  .join('\n');
 
 const producer: Client = { name: 'producer', endpoint: 'pooled', command: `${node} producer.mjs` };
 
-describe(`real drivers with their default settings, on Debian ${release}`, () => {
+describe(`real drivers, on Debian ${release}`, () => {
   let hosts: Hosts;
   /** The rounds that the tests have checked so far. */
   let checked: Rounds = new Map();
@@ -46,7 +54,12 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     await installPrograms(hosts, 'app1', release);
     await createCluster(hosts, () => undefined);
     await untilWell(hosts, 'app1');
-    await ask('app', WRITTEN);
+    for (const name of [busyDatabase('default'), busyDatabase('pooled'), 'tenants'])
+      await createDatabase(name);
+    const modes = ['app', busyDatabase('pooled')].map((name) => `database.${name}.pool-mode=transaction`);
+    await hosts.check('pg01', `pgcm config set ${modes.join(' ')}`, patient);
+    for (const name of ['app', busyDatabase('default'), busyDatabase('pooled'), 'tenants'])
+      await ask(name, TABLES);
   });
   after(() => hosts.end());
 
@@ -54,40 +67,37 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     hosts.check(await primaryOf(hosts), `cd / && runuser -u postgres -- createdb --owner app ${name}`);
 
   const ask = async (database: string, statement: string): Promise<string> =>
-    (await hosts.check('app1', `psql -XAtc '${statement}' ${url('pooled', database)}`, patient)).trim();
+    (
+      await hosts.check('app1', `psql -XAtq -v ON_ERROR_STOP=1 ${url('session', database)}`, {
+        ...patient,
+        input: statement,
+      })
+    ).trim();
 
   /**
    * Waits until the clients work. Then checks the errors since the last call.
    * @param allowed the most errors that one worker of a client may see. A worker uses one connection at a time.
-   * @returns the errors
    */
-  async function checkErrors(
-    allowed: Readonly<Record<Endpoint, number>>,
-    some = clients,
-  ): Promise<readonly string[]> {
+  async function checkErrors(allowed: number, some = clients): Promise<void> {
     const earlier = checked;
     checked = new Map([...earlier, ...(await untilAllWork(hosts, some))]);
     const found = some.flatMap((client) =>
-      workers.map((worker) => {
+      workers.flatMap((worker) => {
         const errors = between(earlier, checked, idOf(client)).filter(
           (one) => !one.isOk && one.worker === worker,
         );
-        const texts = errors.map(({ text }) => `${idOf(client)} ${worker}: ${text}`);
-        return { texts, areTooMany: errors.length > allowed[client.endpoint] };
+        return errors.length > allowed ? errors.map(({ text }) => `${idOf(client)} ${worker}: ${text}`) : [];
       }),
     );
-    assert.deepEqual(
-      found.flatMap(({ texts, areTooMany }) => (areTooMany ? texts : [])),
-      [],
-    );
-    return found.flatMap(({ texts }) => texts);
+    assert.deepEqual(found, []);
   }
 
   /** Every client got its own results, and no acknowledged row is lost. */
-  async function checkRows(database: string, some: readonly Client[]): Promise<void> {
-    const stored = new Set((await ask(database, 'select client, worker, n from written')).split('\n'));
+  async function checkRows(some: readonly Client[]): Promise<void> {
     for (const client of some) {
-      const { name } = client;
+      const { name, hasSettings = false } = client;
+      const rows = `select client, worker, n from ${hasSettings ? 'tenant' : 'public'}.written where client = '${name}'`;
+      const stored = new Set((await ask(databaseOf(client), rows)).split('\n'));
       const done = (checked.get(idOf(client)) ?? []).filter(({ isOk }) => isOk);
       assert.notEqual(done.length, 0);
       const isWrong = ({ n, text }: Round): boolean => text !== `${name}:${n}`;
@@ -97,6 +107,17 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
         { name, wrong: [], lost: [] },
       );
     }
+  }
+
+  /** Each worker has written on two primaries or more, and always with the settings that it has asked for. */
+  async function checkSettings(client: Client): Promise<void> {
+    const query = `select worker, schema, isolation, timeout, count(distinct server) > 1
+      from (select 'public' as schema, * from public.written union all select 'tenant', * from tenant.written) as rows
+      where client = '${client.name}' group by 1, 2, 3, 4 order by 1`;
+    assert.deepEqual(
+      (await ask(databaseOf(client), query)).split('\n').map((line) => `${client.name} ${line}`),
+      workers.map((worker) => `${client.name} ${worker}|tenant|repeatable read|47s|t`),
+    );
   }
 
   const output = (client: Client): Promise<string> =>
@@ -128,26 +149,20 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
 
   // One driver at a time, because all of them together would saturate a small machine.
   describe('with busy workers, a switchover', () => {
-    before(async () => {
-      for (const database of [busyDatabase('pooled'), busyDatabase('session')]) {
-        await createDatabase(database);
-        await ask(database, WRITTEN);
-      }
-    });
-
     for (const client of clients) {
-      it(`gives a pooled worker of ${client.name} no error, and one with a session at most one`, async (test) => {
-        const endpoints = new Set<Endpoint>([client.endpoint, 'session']);
-        const busy = [...endpoints].map((endpoint): Client => ({ ...client, endpoint, isBusy: true }));
+      it(`gives ${client.name} no error, and its sessions keep their settings`, async () => {
+        const inSessions: Client = { ...client, endpoint: 'default', isBusy: true, hasSettings: true };
+        const busy = [inSessions, ...(client.endpoint === 'pooled' ? [{ ...client, isBusy: true }] : [])];
         for (const one of busy) await startProgram(hosts, one);
         try {
-          await checkErrors({ pooled: 0, session: 0 }, busy);
+          await checkErrors(0, busy);
           await switchOver(hosts, 'pg01');
-          for (const error of await checkErrors({ pooled: 0, session: 1 }, busy)) test.diagnostic(error);
+          await checkErrors(0, busy);
         } finally {
           await stopPrograms(hosts, busy);
         }
-        for (const one of busy) await checkRows(busyDatabase(one.endpoint), [one]);
+        await checkSettings(inSessions);
+        await checkRows(busy);
       });
     }
 
@@ -167,9 +182,25 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     });
   });
 
+  it('keep their settings on the session endpoint, and get no error in two switchovers', async () => {
+    const all = clients.map((client): Client => ({ ...client, endpoint: 'session', hasSettings: true }));
+    for (const client of all) await startProgram(hosts, client);
+    try {
+      await checkErrors(0, all);
+      for (let count = 0; count < 2; count++) {
+        await switchOver(hosts, 'pg01');
+        await checkErrors(0, all);
+      }
+    } finally {
+      await stopPrograms(hosts, all);
+    }
+    for (const client of all) await checkSettings(client);
+    await checkRows(all);
+  });
+
   it('work together while nothing happens', async () => {
     for (const client of clients) await startProgram(hosts, client);
-    await checkErrors({ pooled: 0, session: 0 });
+    await checkErrors(0);
   });
 
   it('node-pg-migrate migrates through the session endpoint, and does not disturb them', async () => {
@@ -179,7 +210,7 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     assert.equal(await sql(hosts, 'app1', 'select count(*) from pgmigrations'), '2');
     const isValid = "select indisvalid from pg_index where indexrelid = 'written_n_index'::regclass";
     assert.equal(await sql(hosts, 'app1', isValid), 't');
-    await checkErrors({ pooled: 0, session: 0 });
+    await checkErrors(0);
   });
 
   it('after a new column, the command in docs/connect.md lets them continue without an error', async () => {
@@ -188,7 +219,7 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     )?.[1];
     await hosts.check('app1', `psql -Xc 'alter table written add note text' ${url('session')}`);
     await hosts.check('app1', documented ?? assert.fail('docs/connect.md has no such command'));
-    await checkErrors({ pooled: 0, session: 0 });
+    await checkErrors(0);
   });
 
   it('pg_dump | pg_restore copies their database through the session endpoint, and does not disturb them', async () => {
@@ -199,7 +230,7 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     await hosts.check('app1', `set -o pipefail; pg_dump --format=custom ${from} | ${restore}`, patient);
     const copied = await hosts.check('app1', `psql -XAtc 'select count(*) from written' ${to}`);
     assert.ok(Number(rows) > 0 && Number(copied) >= Number(rows), `${copied} of ${rows} rows`);
-    await checkErrors({ pooled: 0, session: 0 });
+    await checkErrors(0);
   });
 
   describe('with graphile-worker, which waits for jobs with LISTEN', () => {
@@ -212,10 +243,10 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     };
     before(() => startQueue(queue, producer));
 
-    it('pooled clients see no error in three switchovers, and a session sees at most one in each', async () => {
+    it('the other clients see no error in three switchovers', async () => {
       for (let count = 0; count < 3; count++) {
         await switchOver(hosts, 'pg01');
-        await checkErrors({ pooled: 0, session: 1 });
+        await checkErrors(0);
       }
     });
 
@@ -230,7 +261,7 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     await untilWell(hosts, 'app1');
     const lost = await primaryOf(hosts);
     await hosts.kill(lost);
-    await checkErrors({ pooled: 1, session: 1 }).finally(() => hosts.start(lost));
+    await checkErrors(1).finally(() => hosts.start(lost));
   });
 
   it('that also holds with the silence-timeout of physical machines', async () => {
@@ -238,8 +269,8 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     await useShortSilence(hosts);
     await untilWell(hosts, 'app1');
     await hosts.kill(await primaryOf(hosts));
-    await checkErrors({ pooled: 1, session: 1 });
+    await checkErrors(1);
   });
 
-  it('every client got its own results, and no acknowledged row is lost', () => checkRows('app', clients));
+  it('every client got its own results, and no acknowledged row is lost', () => checkRows(clients));
 });

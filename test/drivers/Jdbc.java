@@ -17,6 +17,11 @@ public class Jdbc {
     pool.setJdbcUrl("jdbc:postgresql://" + url.getHost() + ":" + url.getPort() + url.getPath());
     pool.setUsername(login[0]);
     pool.setPassword(login[1]);
+    if (System.getenv("OWN_SETTINGS") != null) {
+      pool.setSchema("tenant");
+      pool.setTransactionIsolation("TRANSACTION_REPEATABLE_READ");
+      pool.addDataSourceProperty("options", "-c statement_timeout=47000");
+    }
     for (int worker : new int[] {1, 2, 3}) new Thread(() -> work(worker)).start();
   }
 

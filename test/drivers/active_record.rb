@@ -2,7 +2,11 @@
 require 'active_record'
 
 $stdout.sync = true
-ActiveRecord::Base.establish_connection(ENV.fetch('DATABASE_URL'))
+own_settings = {
+  schema_search_path: 'tenant',
+  variables: { default_transaction_isolation: 'repeatable read', statement_timeout: 47_000 }
+}
+ActiveRecord::Base.establish_connection({ url: ENV.fetch('DATABASE_URL'), **(ENV['OWN_SETTINGS'] ? own_settings : {}) })
 
 class Written < ActiveRecord::Base
   self.table_name = 'written'

@@ -46,7 +46,11 @@ func work(db *sql.DB, worker int) {
 
 func main() {
 	drivers := map[string]string{"pgx": "pgx", "libpq": "postgres"}
-	db, err := sql.Open(drivers[name], os.Getenv("DATABASE_URL"))
+	url := os.Getenv("DATABASE_URL")
+	if os.Getenv("OWN_SETTINGS") != "" {
+		url += "?search_path=tenant&default_transaction_isolation=repeatable%20read&statement_timeout=47000"
+	}
+	db, err := sql.Open(drivers[name], url)
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -3,6 +3,11 @@
 $worker = (int) $argv[1];
 $url = parse_url(getenv('DATABASE_URL'));
 $source = sprintf('pgsql:host=%s;port=%d;dbname=%s', $url['host'], $url['port'], substr($url['path'], 1));
+if (getenv('OWN_SETTINGS')) {
+    // PHP, libpq and PostgreSQL each remove one level of escaping from the blank.
+    $isolation = 'default_transaction_isolation=repeatable\\\\ read';
+    $source .= ";options='-c search_path=tenant -c $isolation -c statement_timeout=47000'";
+}
 
 function writeAndRead(PDO $db, int $worker, int $n): string
 {

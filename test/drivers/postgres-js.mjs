@@ -1,24 +1,17 @@
 // postgres.js, with its pool.
-import { setTimeout as delay } from 'node:timers/promises';
 import postgres from 'postgres';
+import { runWorkers } from './rounds.mjs';
 
-const sql = postgres(process.env.DATABASE_URL);
+const connection = {
+  search_path: 'tenant',
+  default_transaction_isolation: 'repeatable read',
+  statement_timeout: 47_000,
+};
+const sql = postgres(process.env.DATABASE_URL, process.env.OWN_SETTINGS ? { connection } : {});
 
-/** @param {number} worker */
-async function work(worker) {
-  for (let n = 1; ; n++) {
-    try {
-      await sql.begin(
-        (tx) => tx`insert into written (client, worker, n) values ('postgresjs', ${worker}, ${n})`,
-      );
-      const [row] = await sql`select client || ':' || n as result from written
-        where client = 'postgresjs' and worker = ${worker} and n = ${n}`;
-      console.log(`ok ${worker} ${n} ${row?.result}`);
-    } catch (error) {
-      console.log(`error ${worker} ${n} ${JSON.stringify(String(error))}`);
-    }
-    await delay(Number(process.env.REST_MS));
-  }
-}
-
-await Promise.all([1, 2, 3].map(work));
+await runWorkers(async (worker, n) => {
+  await sql.begin((tx) => tx`insert into written (client, worker, n) values ('postgresjs', ${worker}, ${n})`);
+  const [row] = await sql`select client || ':' || n as result from written
+    where client = 'postgresjs' and worker = ${worker} and n = ${n}`;
+  return row?.result;
+});

@@ -8,6 +8,11 @@ import asyncpg
 
 INSERT = "insert into written (client, worker, n) values ('asyncpg', $1, $2)"
 SELECT = "select client || ':' || n from written where client = 'asyncpg' and worker = $1 and n = $2"
+OWN_SETTINGS = {
+    "search_path": "tenant",
+    "default_transaction_isolation": "repeatable read",
+    "statement_timeout": "47000",
+}
 
 
 async def work(pool: asyncpg.Pool, worker: int) -> None:
@@ -24,7 +29,9 @@ async def work(pool: asyncpg.Pool, worker: int) -> None:
 
 
 async def main() -> None:
-    pool = await asyncpg.create_pool(os.environ["DATABASE_URL"])
+    # The pool runs RESET ALL whenever it gets a connection back, which must keep these.
+    settings = OWN_SETTINGS if "OWN_SETTINGS" in os.environ else None
+    pool = await asyncpg.create_pool(os.environ["DATABASE_URL"], server_settings=settings)
     await asyncio.gather(*(work(pool, worker) for worker in (1, 2, 3)))
 
 

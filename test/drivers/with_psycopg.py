@@ -1,35 +1,34 @@
 """psycopg 3, with one connection for each worker."""
 
-import itertools
 import os
-import threading
-import time
 
 import psycopg
+
+from rounds import run_workers
 
 INSERT = "insert into written (client, worker, n) values ('psycopg', %s, %s)"
 SELECT = "select client || ':' || n from written where client = 'psycopg' and worker = %s and n = %s"
 
-
-def say(line: str) -> None:
-    os.write(1, f"{line}\n".encode())
+connections: dict[int, psycopg.Connection] = {}
 
 
-def work(worker: int) -> None:
-    connection = None
-    for n in itertools.count(1):
-        try:
-            if connection is None or connection.closed:
-                connection = psycopg.connect(os.environ["DATABASE_URL"])
-            with connection.transaction():
-                connection.execute(INSERT, (worker, n))
-            with connection.transaction():
-                (result,) = connection.execute(SELECT, (worker, n)).fetchone()
-            say(f"ok {worker} {n} {result}")
-        except Exception as error:
-            say(f"error {worker} {n} {error!r}")
-        time.sleep(int(os.environ["REST_MS"]) / 1000)
+def connect() -> psycopg.Connection:
+    url = os.environ["DATABASE_URL"]
+    if "OWN_SETTINGS" not in os.environ:
+        return psycopg.connect(url)
+    connection = psycopg.connect(url, options="-c search_path=tenant -c statement_timeout=47000")
+    connection.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+    return connection
 
 
-for number in (1, 2, 3):
-    threading.Thread(target=work, args=(number,)).start()
+def write_and_read(worker: int, n: int) -> str:
+    if worker not in connections or connections[worker].closed:
+        connections[worker] = connect()
+    connection = connections[worker]
+    with connection.transaction():
+        connection.execute(INSERT, (worker, n))
+    with connection.transaction():
+        return connection.execute(SELECT, (worker, n)).fetchone()[0]
+
+
+run_workers(write_and_read)

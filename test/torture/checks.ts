@@ -1,6 +1,6 @@
 import { asPostgres } from '../../playground/cluster.js';
 import { messageOf } from '../../playground/errors.js';
-import { conflicts, describeLost, lost } from './ledger.js';
+import { conflicts, describeLost, lost, sessionViolations } from './ledger.js';
 import type { AgentName } from '../../playground/plan.js';
 import { divergedRows, type StartPsql } from './same-rows.js';
 import type { Site } from './site.js';
@@ -9,6 +9,7 @@ import type { Site } from './site.js';
  * Runs the checks that a healthy cluster must pass, and returns one message per violation:
  * - No acknowledged row is lost.
  * - Two primaries never acknowledged writes at the same time.
+ * - No session has gone on without a part of its state, and no insert was applied twice.
  * - Each standby has the rows of the primary, in every table.
  * - The entitlement record in etcd matches the cluster (checked only if `agent` is 'pgcm').
  */
@@ -29,6 +30,7 @@ export async function violations(site: Site, agent: AgentName): Promise<readonly
   return [
     ...(missing.length > 0 ? [describeLost(missing, `on the primary ${primary}`)] : []),
     ...conflicts(acknowledged),
+    ...sessionViolations(site.writers.records, await site.writers.rowsOn(primary, 'applied > 1')),
     ...diverged,
     ...(agent === 'pgcm' ? await recordViolations(site, primary) : []),
   ];

@@ -19,6 +19,7 @@ const services: Readonly<Record<Exclude<ProcessName, 'postgres' | 'checkpointer'
   corosync: 'corosync',
   etcd: 'etcd',
   supervise: 'pgcm-supervise',
+  relay: 'pgcm-relay',
 };
 
 type Processes = ProcessName | 'all of postgres' | 'all but walsenders';

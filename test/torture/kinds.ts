@@ -1,6 +1,14 @@
 /** The processes that the torture test can kill or freeze. */
 
-const processes = ['postgres', 'checkpointer', 'pacemakerd', 'corosync', 'etcd', 'supervise'] as const;
+const processes = [
+  'postgres',
+  'checkpointer',
+  'pacemakerd',
+  'corosync',
+  'etcd',
+  'supervise',
+  'relay',
+] as const;
 export type ProcessName = (typeof processes)[number];
 
 /** The cluster managers that this test knows. */
@@ -42,7 +50,7 @@ export type FaultKind = (typeof faultKinds)[number];
 
 /** The kinds of faults that are possible with this cluster manager. */
 export function kindsWith(cluster: TortureCluster): readonly FaultKind[] {
-  const others = cluster === 'native' ? / (pacemakerd|corosync)$/ : /^(freeze host|changed pages)$/;
+  const others = cluster === 'native' ? / (pacemakerd|corosync)$/ : /^(freeze host|changed pages|\w+ relay)$/;
   return faultKinds.filter((kind) => !others.test(kind));
 }
 

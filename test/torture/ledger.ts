@@ -1,4 +1,4 @@
-import type { Acknowledged } from './records.js';
+import type { Acknowledged, WriterRecord } from './records.js';
 
 /** These functions find lost rows, split brain and write stalls in the list of acknowledged writes. */
 
@@ -18,6 +18,23 @@ export function describeLost(missing: readonly Acknowledged[], where: string): s
     .slice(0, maxExamples)
     .map(({ id, server, timeline }) => `row ${id}, acknowledged by ${server} on timeline ${timeline}`);
   return `${missing.length} acknowledged rows are missing ${where}. Examples: ${examples.join('; ')}`;
+}
+
+/** @param repeated the ids of the rows whose insert has run more than once */
+export function sessionViolations(
+  records: readonly WriterRecord[],
+  repeated: ReadonlySet<number>,
+): readonly string[] {
+  const wrong = records.filter((record) => record.kind === 'wrong').slice(0, maxExamples);
+  const examples = [...repeated].slice(0, maxExamples).join(', ');
+  return [
+    ...wrong.map(
+      ({ client, message }) => `the session of client ${client} went on without its state: ${message}`,
+    ),
+    ...(repeated.size > 0
+      ? [`${repeated.size} inserts were applied more than once. Examples: rows ${examples}`]
+      : []),
+  ];
 }
 
 /**

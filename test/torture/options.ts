@@ -12,8 +12,9 @@ export const help = `Usage: npm run torture -- [OPTIONS]
 
 This test starts a real cluster on this machine. While clients write to the cluster, the test causes one series of
 faults after another. The faults are random and overlap. After each series, the cluster must recover without help.
-Then the test checks that every acknowledged row still exists, that all members have the same rows, and that two
-primaries never acknowledged writes at the same time (docs/developers/test-methods.md). The test also makes an
+Then the test checks that every acknowledged row still exists, that all members have the same rows, that two
+primaries never acknowledged writes at the same time, and that no session went on without its state
+(docs/developers/test-methods.md). The test also makes an
 administrator's mistakes, and at the end it restores a base backup from the WAL archive. A failed check is called a violation.
 
 Options

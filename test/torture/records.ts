@@ -32,10 +32,27 @@ export interface Refused {
   readonly message: string;
 }
 
+/** A session has gone on without a part of its state. */
+export interface Wrong extends Omit<Refused, 'kind'> {
+  readonly kind: 'wrong';
+}
+
+/** A session has got a right answer from another backend than before. */
+export interface Carried {
+  readonly kind: 'carried';
+  readonly client: number;
+  readonly done: number;
+}
+
+/** The role that the sessions with state switch to. */
+export const sessionRole = 'torture_tenant';
+
 export type WriterRecord =
   | Acknowledged
   | Warned
   | Refused
+  | Wrong
+  | Carried
   | { readonly kind: 'started' }
   | { readonly kind: 'ended' };
 
@@ -47,6 +64,8 @@ export interface WriterTarget {
   readonly clients: number;
   /** After this time, a statement counts as failed, and the client closes the connection. */
   readonly timeoutMs: number;
+  /** Whether each client keeps state in its session, and checks it in every answer. */
+  readonly keepsState?: boolean;
 }
 
 export interface WritersConfig {

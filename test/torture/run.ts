@@ -171,7 +171,12 @@ class TortureRun {
         : kindsWith(cluster).filter((kind) => !this.#faults.includes(kind));
     const unmade =
       minutes < minutesForAll ? [] : mistakes.filter((kind) => !this.#administrator.made.includes(kind));
+    // The first storm begins with a switchover, unless it has another opener.
+    const mustCarry = cluster === 'native' && opener === undefined && minutes > 0;
     return [
+      ...(mustCarry && this.site.writers.count('carried') === 0
+        ? [`no session was carried in ${minutes} minutes`]
+        : []),
       ...(unmade.length > 0
         ? [`these kinds of mistakes did not happen in ${minutes} minutes: ${unmade.join(', ')}`]
         : []),
@@ -266,10 +271,9 @@ class TortureRun {
 
   figures(): Readonly<Record<string, unknown>> {
     const { seed, minutes, cluster, agent, fencing, plant } = this.options;
-    const { records } = this.site.writers;
-    const acknowledged = this.site.writers.acknowledged();
+    const { writers } = this.site;
+    const acknowledged = writers.acknowledged();
     const elapsed = (machineClock() - this.#start) / minuteMs;
-    const count = (kind: string): number => records.filter((record) => record.kind === kind).length;
     return {
       ...{
         torture: 'pgcm',
@@ -286,7 +290,12 @@ class TortureRun {
       mistakes: this.#administrator.made.length,
       operations: this.#operations?.accepted ?? 0,
       kinds_of_mistakes: new Set(this.#administrator.made).size,
-      ...{ acknowledged: acknowledged.length, refused: count('refused'), warned: count('warned') },
+      ...{
+        acknowledged: acknowledged.length,
+        refused: writers.count('refused'),
+        warned: writers.count('warned'),
+      },
+      carried_sessions: writers.count('carried'),
       primaries: primaryPeriods(acknowledged).length,
       longest_stall_ms: Math.round(longestStall(acknowledged)),
       recoveries_ms: this.#recoveries.map(Math.round),

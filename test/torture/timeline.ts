@@ -34,6 +34,13 @@ export class Timeline {
       const record = records[seen.count];
       if (record?.kind === 'refused') seen.errors++;
       if (record?.kind === 'warned') this.#write(record.done, `a client got a warning: ${record.message}`);
+      if (record?.kind === 'carried')
+        this.#write(record.done, `the session of client ${record.client} was carried`);
+      if (record?.kind === 'wrong')
+        this.#write(
+          record.done,
+          `the session of client ${record.client} has a wrong state: ${record.message}`,
+        );
       if (record?.kind !== 'acknowledged') continue;
       const { done, server, timeline } = record;
       const stall = done - seen.last;

@@ -1,9 +1,16 @@
 import { machineClock } from '../../bench/common/clock.js';
 import { InsideProgram } from '../../bench/load/inside-program.js';
 import { asPostgres } from '../../playground/cluster.js';
+import { native } from '../../playground/clusters/native.js';
 import type { Cluster } from '../acceptance/cluster.js';
 import { oldRows } from './changed-pages.js';
-import type { Acknowledged, WriterRecord, WritersConfig, WriterTarget } from './records.js';
+import {
+  sessionRole,
+  type Acknowledged,
+  type WriterRecord,
+  type WritersConfig,
+  type WriterTarget,
+} from './records.js';
 
 export const table = 'torture';
 export const rate = 6;
@@ -18,15 +25,17 @@ const directlyMs = 5_000;
 
 /** Each row contains the address and the timeline of the server that wrote the row. */
 export const createTables = `create table ${table} (
-  id bigint primary key, client int not null,
+  id bigint primary key, client int not null, applied int not null default 1,
   server text not null default host(inet_server_addr()),
   timeline text not null default substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8));
 alter table ${table} owner to app;
 create table ${oldRows} as select id, 0 as v from generate_series(1, 20000) as id`;
 
+const createRole = `create role ${sessionRole} role app; grant select, insert, update on ${table} to ${sessionRole}`;
+
 /**
- * The clients that insert rows during the torture test. The test injects no faults on their host. Some clients use
- * PgBouncer, and the others connect to PostgreSQL directly.
+ * The clients that insert rows during the torture test. The test injects no faults on their host. Some clients are
+ * pooled, some have sessions with state, and the others connect to PostgreSQL directly.
  */
 export class Writers {
   private constructor(
@@ -37,18 +46,23 @@ export class Writers {
 
   static async start(cluster: Cluster, seconds: number): Promise<Writers> {
     const primary = await cluster.primary();
-    await cluster.output(primary, ...asPostgres('psql', '-X', '-q', '-d', 'app', '-c', createTables));
+    await cluster.output(
+      primary,
+      ...asPostgres('psql', '-X', '-q', '-d', 'app', '-c', `${createTables}; ${createRole}`),
+    );
     const hosts = await cluster.playground.hosts();
     const direct = hosts.filter(({ kind }) => kind === 'postgres');
-    const targets: readonly WriterTarget[] = [
-      ...hosts
+    const through = (what: string, port: number, keepsState: boolean): readonly WriterTarget[] =>
+      hosts
         .filter(({ kind }) => kind !== 'client')
         .map(({ name, address }) => ({
-          name: `PgBouncer on ${name}`,
-          hosts: [{ host: address, port: 6432 }],
-          clients: 1,
-          timeoutMs: throughBouncersMs,
-        })),
+          name: `${what} on ${name}`,
+          hosts: [{ host: address, port }],
+          ...{ clients: 1, timeoutMs: throughBouncersMs, keepsState },
+        }));
+    const targets: readonly WriterTarget[] = [
+      ...through('PgBouncer', 6432, false),
+      ...(cluster.playground.cluster === native ? through('the session endpoint', 6433, true) : []),
       {
         name: 'PostgreSQL',
         hosts: direct.map(({ address }) => ({ host: address, port: 5432 })),
@@ -72,6 +86,10 @@ export class Writers {
 
   acknowledged(): readonly Acknowledged[] {
     return this.program.records.filter((record) => record.kind === 'acknowledged');
+  }
+
+  count(kind: WriterRecord['kind']): number {
+    return this.program.records.filter((record) => record.kind === kind).length;
   }
 
   /** The address of the server that most recently acknowledged a write. */
@@ -111,11 +129,11 @@ export class Writers {
     return names.filter((_, client) => !heard.has(client));
   }
 
-  /** The row ids that exist on this node. */
-  async rowsOn(node: string): Promise<ReadonlySet<number>> {
-    const query = `select id from ${table}`;
+  /** The ids of the rows on this node that meet the condition. */
+  async rowsOn(node: string, condition = 'true'): Promise<ReadonlySet<number>> {
+    const query = `select id from ${table} where ${condition}`;
     const text = await this.cluster.output(node, ...asPostgres('psql', '-XAt', '-d', 'app', '-c', query));
-    return new Set(text.split('\n').map(Number));
+    return new Set(text.split('\n').filter(Boolean).map(Number));
   }
 
   async stop(): Promise<void> {

@@ -12,7 +12,7 @@ import {
   type FaultKind,
   type TortureCluster,
 } from '../torture/kinds.js';
-import { conflicts, longestStall, lost } from '../torture/ledger.js';
+import { conflicts, longestStall, lost, sessionViolations } from '../torture/ledger.js';
 import { parseOptions } from '../torture/options.js';
 import { edited, plants } from '../torture/plants.js';
 import type { Acknowledged } from '../torture/records.js';
@@ -33,6 +33,13 @@ function storms(
 function ack(id: number, timeline: number, server: string, sent: number, done = sent + 5): Acknowledged {
   return { kind: 'acknowledged', client: 0, id, sent, done, server, timeline };
 }
+
+test('a session with a wrong state, and an insert that ran twice, are violations, but a closed session is none', () => {
+  const closed = { kind: 'refused', client: 4, done: 1, message: 'terminating connection' } as const;
+  assert.deepEqual(sessionViolations([ack(1, 1, 'a', 0), closed], new Set()), []);
+  assert.equal(sessionViolations([{ ...closed, kind: 'wrong' }], new Set()).length, 1);
+  assert.match(sessionViolations([], new Set([17])).join(), /\b17\b/);
+});
 
 test('the same seed always plans the same faults', () => {
   assert.deepEqual(storms(7, 5), storms(7, 5));
@@ -98,7 +105,7 @@ test('some kinds of faults are specific to one cluster manager', () => {
   );
   assert.deepEqual(
     faultKinds.filter((kind) => !kindsWith('pacemaker').includes(kind)),
-    ['freeze host', 'changed pages'],
+    ['freeze host', 'changed pages', 'kill relay', 'stop relay'],
   );
 });
 

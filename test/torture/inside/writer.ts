@@ -2,16 +2,12 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Client } from 'pg';
 import { machineClock } from '../../../bench/common/clock.js';
 import type { WriterRecord, WritersConfig, WriterTarget } from '../records.js';
+import { SessionState, WrongState, type InsertedRow } from './session-state.js';
 
 /** The row ids of client N start at N times this number, so that they are unique. */
 const idsPerClient = 10_000_000;
 const connectTimeoutMs = 1_000;
 const pauseMs = 100;
-
-interface Row {
-  readonly server: string;
-  readonly timeline: string;
-}
 
 /**
  * A database client of the torture test. It runs one autocommit INSERT at a time, and never reuses a row id. After an
@@ -20,6 +16,7 @@ interface Row {
  */
 export class Writer {
   #connection: Client | undefined;
+  readonly #states = new WeakMap<Client, SessionState>();
   #first = 0;
   #sequence = 0;
   #warning: string | undefined;
@@ -48,9 +45,8 @@ export class Writer {
     try {
       const connection = (this.#connection ??= await this.#connect());
       const sent = machineClock();
-      const { rows } = await connection.query<Row>(...statement(this.config.table, id, client));
+      const row = await this.#send(connection, id);
       const done = machineClock();
-      const [row] = rows;
       const warning = this.#warning as string | undefined;
       if (warning !== undefined || row === undefined) {
         this.emit({ kind: 'warned', client, id, done, message: warning ?? 'the insert returned no row' });
@@ -62,10 +58,30 @@ export class Writer {
       return true;
     } catch (error) {
       const message = error instanceof Error ? error.message : String(error);
-      this.emit({ kind: 'refused', client, done: machineClock(), message });
+      this.emit({
+        kind: error instanceof WrongState ? 'wrong' : 'refused',
+        client,
+        done: machineClock(),
+        message,
+      });
       this.#giveUp();
       return false;
     }
+  }
+
+  async #send(connection: Client, id: number): Promise<InsertedRow | undefined> {
+    const {
+      number: client,
+      config: { table },
+    } = this;
+    if (this.target.keepsState !== true)
+      return (await connection.query<InsertedRow>(...statement(table, id, client))).rows[0];
+    const onMove = (): void => this.emit({ kind: 'carried', client, done: machineClock() });
+    const state = this.#states.getOrInsertComputed(
+      connection,
+      () => new SessionState(connection, table, onMove),
+    );
+    return state.insert(id, client);
   }
 
   async #connect(): Promise<Client> {

@@ -13,7 +13,7 @@ import { benchOutage } from './outage.js';
 import { etcdRoles } from './load/records.js';
 import { contenders } from './peers/contenders.js';
 import { benchPeers } from './peers/peers.js';
-import { benchPooler } from './pooler/pooler.js';
+import { benchPooler, poolerParts } from './pooler/pooler.js';
 import { benchRestart } from './peers/restart.js';
 import { benchRoutes } from './routes/routes.js';
 import { oneOf, runProgram, someOf, UsageError, wholeNumber } from './cli/program.js';
@@ -65,7 +65,7 @@ const status = await runProgram('bench', async (signal) => {
   const print = stopwatch((line) => console.error(line));
   const runs = wholeNumber(
     'runs',
-    values.runs ?? (bench === 'weather' ? '3' : bench === 'commands' ? '2' : '5'),
+    values.runs ?? (bench === 'weather' || bench === 'pooler' ? '3' : bench === 'commands' ? '2' : '5'),
     1,
   );
   if (bench === 'outage') {
@@ -87,11 +87,15 @@ const status = await runProgram('bench', async (signal) => {
     return report.failures.length === 0 ? 0 : 1;
   }
   if (bench === 'pooler') {
-    const seconds = wholeNumber('seconds', values.seconds ?? '10', 1);
+    const seconds = wholeNumber('seconds', values.seconds ?? '4', 1);
     const clients = wholeNumber('clients', values.clients ?? '8', 1);
+    const sessions = wholeNumber('sessions', values.sessions ?? '1000', 1);
+    const parts = someOf('only', values.only, poolerParts);
     const { release, against } = values;
     console.log(
-      JSON.stringify(await benchPooler({ runs, seconds, clients, release, against, print, signal })),
+      JSON.stringify(
+        await benchPooler({ parts, runs, seconds, clients, sessions, release, against, print, signal }),
+      ),
     );
     return 0;
   }

@@ -5,6 +5,8 @@ import { readArguments, UsageError } from './program.js';
 const options = {
   runs: { type: 'string' },
   clients: { type: 'string' },
+  sessions: { type: 'string' },
+  pooled: { type: 'boolean', default: false },
   fault: { type: 'string' },
   'leads-etcd': { type: 'boolean', default: false },
   only: { type: 'string' },
@@ -58,6 +60,8 @@ type Option = keyof typeof options;
 /** The benchmarks that understand an option. Ignoring one of these options would give a misleading result. */
 const onlyFor: readonly (readonly [Option, readonly string[]])[] = [
   ['busy', ['switchover']],
+  ['sessions', ['switchover', 'pooler']],
+  ['pooled', ['switchover', 'loss']],
   ['recycled', ['switchover']],
   ['cold', ['switchover']],
   ['warm', ['switchover']],
@@ -89,6 +93,9 @@ const exclusive: readonly (readonly Option[])[] = [
   ['pgbench', 'proxies', 'busy', 'report', 'recycled', 'cold', 'warm'],
   ['pgbench', 'proxies', 'busy', 'delay', 'cold', 'warm'],
   ['delay', 'backups'],
+  ['pooled', 'delay'],
+  ['pooled', 'pgbench', 'proxies', 'recycled', 'cold', 'warm'],
+  ['sessions', 'cold'],
   ['equal-priority', 'delay'],
   ['equal-priority', 'pgbench', 'proxies', 'busy', 'recycled', 'cold', 'warm'],
   ['flush', 'disks', 'delay', 'proxies', 'cold', 'warm'],
@@ -131,6 +138,7 @@ export function readOptions(args: readonly string[]): Arguments {
       'flush',
       'disks',
       'equal-priority',
+      'pooled',
       'silence-timeout',
     ] as const
   ).find(isGiven);

@@ -45,7 +45,7 @@ Benchmarks
   commands    How long do the everyday commands take, compared with another commit and with patronictl? Also counts the
               logins at an idle primary, and prints a table in Markdown. If a part fails, the exit status is 1.
   start       How long do \`pgcm --help\` and \`pgcm version\` take on a host with the Debian package?
-  pooler      How much throughput does pgbench lose through the pooled endpoint, with and without its reset, and the session endpoint?
+  pooler      How much throughput does pgbench lose with sessions, and with transaction pooling? What are the relay's limits?
 
 What \`switchover\` and \`loss\` report
   Each client tries to make --rate inserts per second through PgBouncer. A client never retries a failed insert.
@@ -108,6 +108,9 @@ ${Object.entries(weatherFaults)
 Options of \`switchover\`
   --before SECONDS    how long the clients write before each switchover (3; with --pgbench: 10, --busy: 6, --against: 1)
   --after SECONDS     how long they write after it (3; with --pgbench: 10, --busy: 5, --against: 1)
+  --sessions N        number of all connections. Those beyond --clients prepare a statement, rest, and run it again at the end.
+  --pooled            set pool-mode=transaction first; also for \`loss\`. Only in a native cluster, and not with --recycled,
+                      --cold, --warm, --delay, --pgbench or --proxies.
   --equal-priority    take the raised priority from pgcm's daemons and etcd. On one machine, it starves the other hosts.
                       Only in a native cluster, and not with --busy, --recycled, --cold, --warm, --delay, --pgbench or --proxies.
   --busy              run pgbench at full speed, with eager autovacuum. Only in a native cluster. The report contains:
@@ -175,15 +178,22 @@ Options of \`commands\`
   --seconds SECONDS   how long to count the logins (30)
 
 Options of \`pooler\`
-  --runs N            number of runs for each workload and each way to connect (5)
-  --seconds SECONDS   length of one run (10)
+  --runs N            number of runs for each workload and each way to connect (3)
+  --seconds SECONDS   length of one run (4)
   --clients N         number of pgbench's connections (8)
-  --against COMMIT    afterwards, measure the endpoints of this commit as it installs them
+  --sessions N        number of sessions with which the relay's memory is measured (1000)
+  --only PART,...     measure only these: throughput, saturation, memory
+  --against COMMIT    afterwards, measure the throughput of this commit, which must be 0.7.0 or later
   The report contains:
   tps                 transactions per second
   percent_of_direct   tps, compared with the neighbouring run without PgBouncer
   pgbouncer_cpu_us    PgBouncer's CPU time for one transaction, in microseconds
+  relay_cpu_us        the same for the relay
   primary_cpu_us      the same for all services on the primary's host
+  saturates_at_tps    the statements a second that would keep one relay busy all the time
+  idle_mb, peak_mb    the relay's resident memory with the resting sessions, and its peak, which includes a switchover
+  tps_to_pooled       with --against: tps, as a multiple of the other commit's transaction pooling
+  primary_cpu_to_session  with --against: primary_cpu_us, as a multiple of the other commit's session endpoint
 
 Options of \`switchover\`, \`loss\` and \`idle\`
   --cluster KIND      the cluster manager: native, pacemaker or patroni (native). A native cluster is installed as the

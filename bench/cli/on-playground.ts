@@ -11,6 +11,7 @@ import { delayed } from '../switchover/delayed.js';
 import { faultNames } from '../loss/faults.js';
 import { idleBenchmark } from '../idle/idle.js';
 import { withEqualPriority } from '../installed/priority.js';
+import { withPooling } from '../installed/pool-mode.js';
 import { longReportBenchmark } from '../switchover/long-report.js';
 import { lossBenchmark } from '../loss/loss.js';
 import { milliseconds, oneOf, someOf, UsageError, wholeNumber } from './program.js';
@@ -81,7 +82,8 @@ export function benchOnPlayground(bench: Name, values: Values, output: Output): 
     );
   }
   const chosen = chooseBenchmark(bench, values, output);
-  const plain = values['equal-priority'] ? withEqualPriority(chosen) : chosen;
+  const inMode = values.pooled ? withPooling(chosen) : chosen;
+  const plain = values['equal-priority'] ? withEqualPriority(inMode) : inMode;
   const benchmark: Benchmark<unknown, object> =
     values.delay === undefined ? plain : delayed(plain, milliseconds('delay', values.delay));
   const runsPerBlock = wholeNumber('block', values.block ?? (isIdle ? '1' : '5'), 1);
@@ -140,8 +142,10 @@ function chooseBenchmark(bench: Name, values: Values, output: Output): Benchmark
 
 function switchoverOptions(values: Values, output: Output): SwitchoverOptions {
   const { before, after } = defaultSeconds(values);
+  const clients = wholeNumber('clients', values.clients ?? '9', 1);
   return {
-    clients: wholeNumber('clients', values.clients ?? '9', 1),
+    clients,
+    idle: wholeNumber('sessions', values.sessions ?? String(clients), clients) - clients,
     workload: workloadOf(values),
     // With --busy, the first second is a warm-up, and the rest gives the throughput before the switchover.
     leadMs: wholeNumber('before', values.before ?? before, values.busy ? 2 : 1) * 1_000,

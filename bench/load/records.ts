@@ -49,6 +49,8 @@ export interface Target {
   readonly others?: readonly string[];
   readonly port: number;
   readonly clients: number;
+  /** How many more clients connect, and rest. Their failures count as those of this target's first client. */
+  readonly idle?: number;
 }
 
 export interface LoadConfig {

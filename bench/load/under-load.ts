@@ -63,15 +63,19 @@ export async function makeTables(
 }
 
 /** Spreads the clients evenly over the PgBouncers of these hosts. */
-export function spreadClients(hosts: readonly HostStatus[], clients: number): Target[] {
-  return hosts
-    .map(({ name, address }, index) => ({
+export function spreadClients(hosts: readonly HostStatus[], clients: number, idle = 0): Target[] {
+  const used = hosts.slice(0, clients);
+  return used.map(({ name, address }, index) => {
+    const share = (all: number): number =>
+      Math.floor(all / used.length) + (index < all % used.length ? 1 : 0);
+    return {
       name,
       host: address,
       port: 6432,
-      clients: Math.floor(clients / hosts.length) + (index < clients % hosts.length ? 1 : 0),
-    }))
-    .filter((target) => target.clients > 0);
+      clients: share(clients),
+      ...(idle > 0 && { idle: share(idle) }),
+    };
+  });
 }
 
 export function startLoad(

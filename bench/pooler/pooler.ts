@@ -1,15 +1,32 @@
-/** `bench pooler`: measures what PgBouncer costs, on the cluster that the README installs. */
-import type { Hosts } from '../../playground/hosts/hosts.js';
-import { bootReadmeHosts, createCluster } from '../../playground/hosts/installed.js';
-import { releasedPackage } from '../../playground/hosts/released-package.js';
+/** `bench pooler`: measures what PgBouncer and the relay cost, on the cluster that the README installs. */
+import type { Playground } from '../../playground/client.js';
+import { configure, sql } from '../cluster/cluster.js';
+import { primaryOf } from '../cluster/replication.js';
+import { withPlayground } from '../cluster/with-playground.js';
 import { runNumbers } from '../common/benchmark.js';
 import { hashOf } from '../common/other-build.js';
-import { poolerFigures, readPgbench, type PoolerFigures, type PoolerRun } from './pooler-figures.js';
+import { clientHost } from '../installed/equip.js';
+import { pooling } from '../installed/pool-mode.js';
+import { measurePgbench, output, pgbench, type Way } from './pgbench-run.js';
+import {
+  compareBuilds,
+  poolerFigures,
+  workloads,
+  type BuildRatios,
+  type PoolerFigures,
+  type PoolerRun,
+} from './pooler-figures.js';
+import { measureMemory, measureSaturation, type RelayMemory, type Saturation } from './relay-limits.js';
+
+export const poolerParts = ['throughput', 'saturation', 'memory'] as const;
 
 export interface PoolerOptions {
+  readonly parts: readonly (typeof poolerParts)[number][];
   readonly runs: number;
   readonly seconds: number;
   readonly clients: number;
+  /** How many the relay has when its memory is measured. */
+  readonly sessions: number;
   readonly release: string | undefined;
   /** Any name that git has for another commit to measure. */
   readonly against: string | undefined;
@@ -22,109 +39,92 @@ interface BuildFigures {
   readonly results: readonly PoolerFigures[];
 }
 
-export interface PoolerReport extends BuildFigures {
+export interface PoolerReport extends Partial<BuildFigures> {
   readonly bench: 'pooler';
   readonly clients: number;
-  readonly against: (BuildFigures & { readonly commit: string }) | undefined;
+  readonly saturation?: Saturation;
+  readonly memory?: RelayMemory;
+  readonly against?: BuildFigures & { readonly commit: string; readonly ratios: readonly BuildRatios[] };
 }
 
-/** A new cluster has its primary on pg01. */
-const allWays = [
-  { way: 'direct', host: 'pg01', port: 5432, unit: undefined },
-  { way: 'pooled', host: 'localhost', port: 6432, unit: 'pgbouncer' },
-  { way: 'no-reset', host: 'localhost', port: 6432, unit: 'pgbouncer' },
-  { way: 'session', host: 'localhost', port: 6433, unit: 'pgcm-pgbouncer@session' },
-] as const;
-
-type Way = (typeof allWays)[number];
-
-const workloads = ['select-only', 'tpcb-like'] as const;
+const pooled: Way = { way: 'pooled', host: 'localhost', port: 6432, database: 'pooled', unit: 'pgbouncer' };
+const session: Way = { ...pooled, way: 'session', database: 'app' };
+/** Every release gives a session on this port. */
+const sessionEndpoint: Way = { ...session, port: 6433, unit: 'pgcm-pgbouncer@session' };
 const scale = 10;
 
 export async function benchPooler(options: PoolerOptions): Promise<PoolerReport> {
-  const { clients, signal } = options;
+  const { parts, clients, signal } = options;
   const commit = options.against === undefined ? undefined : await hashOf(options.against, signal);
-  const own = await measureBuild(undefined, options);
-  const against = commit === undefined ? undefined : { commit, ...(await measureBuild(commit, options)) };
-  return { bench: 'pooler', clients, ...own, against };
+  const own = await onBuild(undefined, options, async (playground, primary): Promise<PoolerReport> => ({
+    ...{ bench: 'pooler', clients },
+    ...(parts.includes('throughput') && (await measureThroughput(playground, session, primary, options))),
+    ...(parts.includes('saturation') && {
+      saturation: await measureSaturation(playground, session, primary, options),
+    }),
+    ...(parts.includes('memory') && { memory: await measureMemory(playground, options.sessions, options) }),
+  }));
+  if (commit === undefined || own.results === undefined) return own;
+  const other = await onBuild(commit, options, (playground, primary) =>
+    measureThroughput(playground, sessionEndpoint, primary, options),
+  );
+  return { ...own, against: { commit, ...other, ratios: compareBuilds(own.results, other.results) } };
 }
 
-/** Another commit may have another reset, so it keeps the settings that it has installed. */
-async function measureBuild(commit: string | undefined, options: PoolerOptions): Promise<BuildFigures> {
-  const { runs, release, print, signal } = options;
-  const ways = allWays.filter(({ way }) => commit === undefined || way !== 'no-reset');
+function onBuild<T>(
+  commit: string | undefined,
+  { release, print, signal }: PoolerOptions,
+  work: (playground: Playground, primary: string) => Promise<T>,
+): Promise<T> {
   print(`== ${commit === undefined ? 'this checkout' : `commit ${commit}`}`);
-  const hosts = await bootReadmeHosts({
-    name: 'bench-pooler',
-    isInstalled: true,
-    ...(commit !== undefined && { file: await releasedPackage(commit), keepsDebiansPgbouncer: false }),
-    release,
-    log: print,
-    signal,
-  });
-  try {
-    await createCluster(hosts, (line) => print(line.replace(/ --token \S+/, '')));
-    print("creating pgbench's tables");
-    await hosts.check('app1', pgbench(allWays[0], `--initialize --quiet --scale=${scale}`), {
-      timeoutMs: 600_000,
+  return withPlayground(
+    {
+      name: 'bench-pooler',
+      installed: { commit },
+      up: { release },
+      running: false,
+      keep: false,
+      log: print,
       signal,
-    });
-    const measured: PoolerRun[] = [];
-    for (const workload of workloads) {
-      // This run fills the caches, and opens the pooled connections.
-      await measure(hosts, allWays[1], workload, options);
-      for (const round of runNumbers(runs)) {
-        // The order changes in each round, so that no way always comes first.
-        const first = round % ways.length;
-        for (const way of [...ways.slice(first), ...ways.slice(0, first)]) {
-          if (commit === undefined && way.unit === 'pgbouncer') await setReset(hosts, way.way === 'pooled');
-          const run = { round, ...(await measure(hosts, way, workload, options)) };
-          print(`${workload}, ${run.way}, run ${round}: ${Math.round(run.tps)} transactions per second`);
-          measured.push(run);
-        }
+    },
+    async (playground) => work(playground, (await primaryOf(playground)).name),
+  );
+}
+
+async function measureThroughput(
+  playground: Playground,
+  sessionWay: Way,
+  primary: string,
+  { runs, seconds, clients, print, signal }: PoolerOptions,
+): Promise<BuildFigures> {
+  const direct: Way = { way: 'direct', host: primary, port: 5432, database: 'app' };
+  const ways = [direct, sessionWay, pooled];
+  print("creating pgbench's tables");
+  await sql(playground, primary, `create database ${pooled.database} owner app`);
+  await configure(playground, pooling(pooled.database));
+  for (const database of [direct.database, pooled.database])
+    await pgbench(playground, { ...direct, database }, [
+      '--initialize',
+      '--init-steps=dtGvp',
+      `--scale=${scale}`,
+    ]);
+  await sql(playground, primary, 'checkpoint');
+  const measured: PoolerRun[] = [];
+  for (const [workload, flags] of Object.entries(workloads)) {
+    // These runs fill the caches, open the pooled connections, and let Node.js compile the relay.
+    for (const way of [sessionWay, pooled])
+      await measurePgbench(playground, way, primary, { flags, clients, seconds: 1 });
+    for (const round of runNumbers(runs)) {
+      // The order changes in each round, so that no way always comes first.
+      const first = round % ways.length;
+      for (const way of [...ways.slice(first), ...ways.slice(0, first)]) {
+        signal.throwIfAborted();
+        const run = await measurePgbench(playground, way, primary, { flags, clients, seconds });
+        print(`${workload}, ${run.way}, run ${round}: ${Math.round(run.tps)} transactions per second`);
+        measured.push({ workload, round, ...run });
       }
     }
-    const [pgbouncer = ''] = (await hosts.check('app1', 'pgbouncer --version')).split('\n');
-    return { pgbouncer, results: poolerFigures(measured) };
-  } finally {
-    await hosts.end();
   }
-}
-
-async function measure(
-  hosts: Hosts,
-  way: Way,
-  workload: string,
-  { seconds, clients, signal }: PoolerOptions,
-): Promise<Omit<PoolerRun, 'round'>> {
-  const command = pgbench(way, `--no-vacuum --builtin=${workload} --client=${clients} --time=${seconds}`);
-  const cpuTimes = (): Promise<[number, number]> =>
-    Promise.all([cpuMicroseconds(hosts, 'app1', way.unit), cpuMicroseconds(hosts, 'pg01', 'system.slice')]);
-  const before = await cpuTimes();
-  const output = await hosts.check('app1', command, { timeoutMs: (seconds + 120) * 1_000, signal });
-  const after = await cpuTimes();
-  const { transactions, tps } = readPgbench(output);
-  return {
-    workload,
-    way: way.way,
-    tps,
-    cpu: (after[0] - before[0]) / transactions,
-    primaryCpu: (after[1] - before[1]) / transactions,
-  };
-}
-
-async function setReset(hosts: Hosts, isOn: boolean): Promise<void> {
-  const psql = 'PGPASSWORD=$(cat /etc/pgcm/pgbouncer-password) psql -h /run/postgresql -p 6432 -U pgbouncer';
-  await hosts.check('app1', `${psql} -c 'SET server_reset_query_always = ${Number(isOn)}' pgbouncer`);
-}
-
-function pgbench({ host, port }: Way, args: string): string {
-  const password = 'PGPASSWORD=$(head -n 1 /etc/pgcm/app.pgpass | cut -d: -f5)';
-  return `${password} pgbench ${args} --host=${host} --port=${port} --username=app app`;
-}
-
-/** The CPU time that a unit of systemd has used since it started. */
-async function cpuMicroseconds(hosts: Hosts, host: string, unit: string | undefined): Promise<number> {
-  if (unit === undefined) return 0;
-  return Number(await hosts.check(host, `systemctl show --value --property=CPUUsageNSec ${unit}`)) / 1_000;
+  const [pgbouncer = ''] = (await output(playground, clientHost, ['pgbouncer', '--version'])).split('\n');
+  return { pgbouncer, results: poolerFigures(measured) };
 }

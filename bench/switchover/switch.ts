@@ -26,6 +26,8 @@ export interface Spread {
   /** Only hosts of these kinds, such as `postgres`, are selected. The default is every host with a PgBouncer. */
   readonly kinds?: readonly HostKind[];
   readonly clients: number;
+  /** How many more clients are connected, and rest. */
+  readonly idle?: number;
 }
 
 export interface SwitchOptions {
@@ -103,10 +105,11 @@ export async function switchUnderLoad(playground: Playground, options: SwitchOpt
 
 async function targetsOf(playground: Playground, spread: readonly Spread[]): Promise<Target[]> {
   const hosts = await playground.hostsWith('proxy');
-  return spread.flatMap(({ kinds, clients }) =>
+  return spread.flatMap(({ kinds, clients, idle }) =>
     spreadClients(
       hosts.filter(({ kind }) => kinds?.includes(kind) ?? true),
       clients,
+      idle,
     ),
   );
 }

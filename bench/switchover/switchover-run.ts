@@ -23,6 +23,8 @@ import { waitUntilProtected } from '../cluster/replication.js';
 export interface SwitchoverOptions {
   /** The number of clients. They are spread over the PgBouncers of all Postgres nodes and application hosts. */
   readonly clients: number;
+  /** How many more clients are connected, and rest. */
+  readonly idle?: number;
   readonly workload: Workload;
   /** How long the clients write before `pgcm failover` starts, and after it exits. */
   readonly leadMs: number;
@@ -98,12 +100,12 @@ export async function measureSwitchover(
 /** Retries if `pgcm failover` refuses the switchover. This is safe, because a refusal leaves the cluster unchanged. */
 async function switchWithRetries(
   playground: Playground,
-  { clients, workload, leadMs, afterMs, print, signal }: SwitchoverOptions,
+  { clients, idle = 0, workload, leadMs, afterMs, print, signal }: SwitchoverOptions,
   how: Variation,
 ): Promise<SwitchResult> {
   for (let tries = 1; ; tries++) {
     const result = await switchUnderLoad(playground, {
-      spread: [{ clients }],
+      spread: [{ clients, idle }],
       workload,
       beforeStop: () => waitUntilProtected(playground, { print, signal }),
       format: 'json',

@@ -3,6 +3,7 @@ import type { Playground } from '../../playground/client.js';
 import { configure, rolesOf, waitUntilHealthy } from '../cluster/cluster.js';
 import { asPostgres } from '../../playground/cluster.js';
 import { runNumbers } from '../common/benchmark.js';
+import { pooling } from '../installed/pool-mode.js';
 import {
   measureSwitchover,
   seriesOf,
@@ -36,7 +37,7 @@ export async function benchWarm(
   options: SwitchoverOptions & { readonly runs: number; readonly gigabytes: number },
 ): Promise<WarmReport> {
   const { gigabytes, signal } = options;
-  await configure(playground, { shared_buffers: `${gigabytes * 1_024 + 256}MB` });
+  await configure(playground, { ...pooling('app'), shared_buffers: `${gigabytes * 1_024 + 256}MB` });
   await waitUntilHealthy(playground, signal);
   await onPrimary(playground, create(gigabytes * PAGES_PER_GIGABYTE));
   const [fresh, warm]: [Run[], Run[]] = [[], []];

@@ -1,14 +1,18 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { poolerFigures, readPgbench, type PoolerRun } from '../../bench/pooler/pooler-figures.js';
+import {
+  compareBuilds,
+  poolerFigures,
+  readPgbench,
+  type PoolerRun,
+} from '../../bench/pooler/pooler-figures.js';
 
 describe("the figures of the pooler's benchmark", () => {
   it('compare each run with the direct run of its own round and workload', () => {
     const round = (workload: string, number: number, direct: number, pooled: number): PoolerRun[] => [
-      { workload, round: number, way: 'pooled', tps: pooled, cpu: 80, primaryCpu: 200 },
-      { workload, round: number, way: 'no-reset', tps: pooled, cpu: 60, primaryCpu: 100 },
-      { workload, round: number, way: 'session', tps: pooled, cpu: 70, primaryCpu: 100 },
-      { workload, round: number, way: 'direct', tps: direct, cpu: 0, primaryCpu: 100 },
+      { workload, round: number, way: 'pooled', tps: pooled, cpu: 80, relayCpu: 0, primaryCpu: 200 },
+      { workload, round: number, way: 'session', tps: pooled, cpu: 70, relayCpu: 50, primaryCpu: 100 },
+      { workload, round: number, way: 'direct', tps: direct, cpu: 0, relayCpu: 0, primaryCpu: 100 },
     ];
     const figures = poolerFigures([
       ...round('read', 1, 1_000, 700),
@@ -23,6 +27,25 @@ describe("the figures of the pooler's benchmark", () => {
         ['write', 90, 90, 90],
       ],
     );
+  });
+
+  it('compare two builds, although the machine was half as fast for one of them', () => {
+    const build = (...runs: readonly (readonly [PoolerRun['way'], number, number])[]): PoolerRun[] =>
+      runs.map(([way, tps, primaryCpu]) => ({
+        workload: 'read',
+        round: 1,
+        way,
+        tps,
+        primaryCpu,
+        cpu: 0,
+        relayCpu: 0,
+      }));
+    const own = build(['direct', 500, 200], ['session', 300, 330], ['pooled', 150, 600]);
+    const other = build(['direct', 1_000, 100], ['session', 800, 150], ['pooled', 200, 500]);
+    assert.deepEqual(compareBuilds(poolerFigures(own), poolerFigures(other)), [
+      { workload: 'read', way: 'session', tps_to_pooled: 3, primary_cpu_to_session: 1.1 },
+      { workload: 'read', way: 'pooled', tps_to_pooled: 1.5, primary_cpu_to_session: 2 },
+    ]);
   });
 
   it("come from pgbench's summary, which must have transactions", () => {

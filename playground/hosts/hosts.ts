@@ -168,6 +168,11 @@ export class Hosts implements Hardware {
     return spawn('nsenter', args, { stdio: 'inherit' });
   }
 
+  /** Starts a command on the host, with pipes for its input and output. */
+  spawnPiped(host: string, argv: readonly string[]): ChildProcess {
+    return spawn('nsenter', this.entrance(host, 'run', '--pipe', '--wait', ...argv.map(withoutVariables)));
+  }
+
   /** Copies a local file to the simulated host. */
   async copy(file: string, host: string, path: string): Promise<void> {
     await this.control(host, 'copy', file, path);

@@ -5,6 +5,7 @@ import * as operations from './steps/operations.js';
 import * as ownPackage from './steps/own-package.js';
 import * as reboots from './steps/reboots.js';
 import * as secrets from './steps/secrets.js';
+import * as sessions from './steps/sessions.js';
 import * as twoJobs from './steps/two-jobs.js';
 
 const journey = new Journey('updates');
@@ -14,6 +15,18 @@ journey.step('a rule is checked against the real proxies and clients', operation
 journey.step('a rolling restart for a lower max_connections leaves nothing pending', operations.restartAll);
 journey.step('a minor upgrade restarts only the updated member', operations.upgradeMinorVersion);
 journey.step('a rebuild and maintenance disturb no client', operations.rebuildAndMaintain);
+
+journey.step('sessions: they keep their state in two switchovers', sessions.switchOverTwice);
+journey.step(
+  'sessions: LISTEN, an advisory lock or a temporary table closes one, with that reason',
+  sessions.closeWithReason,
+);
+journey.step('sessions: a restart of the proxy closes none', sessions.restartProxy);
+journey.step('sessions: they survive a restart of the primary in place', sessions.restartInPlace);
+journey.step(
+  'sessions: without the relay, they lead directly to the primary, and status says so',
+  sessions.maskRelay,
+);
 
 journey.step('a shutdown of a standby or of the primary is clean, and causes no failover', reboots.oneByOne);
 journey.step('systemd refuses a reboot that would empty an unlogged table', reboots.withUnloggedRows);
@@ -29,6 +42,7 @@ for (const pair of seededShare(twoJobs.pairs, 3))
   );
 
 journey.step('no restart or upgrade of pgcm stops PostgreSQL, or disturbs a client', ownPackage.upgrade);
+journey.step('sessions: an update of the package closes none', sessions.updatePackage);
 journey.step('pgcm starts at boot while etcd has no quorum', reboots.withoutQuorum);
 
 journey.closingStep('with a witness, two database hosts survive the loss of one', operations.useWitness);

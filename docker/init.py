@@ -204,7 +204,10 @@ def main():
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(65536, hard), hard))
     kind = os.environ["NODE_KIND"]
-    declared = declarations(options.services, {kind, f"{os.environ.get('CLUSTER_MANAGER')}/{kind}"})
+    kinds = {kind, f"{os.environ.get('CLUSTER_MANAGER')}/{kind}"}
+    if os.environ.get("NODE_SESSIONS") == "on":
+        kinds.add("sessions")
+    declared = declarations(options.services, kinds)
     services = {name: Service(name, keys, options.run, options.log) for name, keys in declared.items()}
     Init(services, options.run).loop()
 

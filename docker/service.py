@@ -1,5 +1,6 @@
 """One service of a host: its declaration, its process, and what it says by sd_notify."""
 
+import fcntl
 import os
 import pathlib
 import pwd
@@ -16,6 +17,7 @@ KEYS = {
     "notify": bool, "watchdog": (int, float), "start-timeout": (int, float), "stop-signal": str,
     "stop-timeout": (int, float),
     "restart-delay": (int, float), "restart-prevented-by": list, "after": list, "companions": list,
+    "socket-unit": str,
 }
 
 
@@ -51,6 +53,24 @@ def declarations(file, kinds):
     return found
 
 
+def open_sockets(unit):
+    """Listens on the Unix sockets of a systemd socket unit. The descriptors are high, so that they can move to 3 and up."""
+    descriptors = []
+    for line in pathlib.Path(unit).read_text().splitlines():
+        key, _, value = line.partition("=")
+        if key != "ListenStream":
+            continue
+        path = pathlib.Path(value)
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.unlink(missing_ok=True)
+        with socket.socket(socket.AF_UNIX) as listener:
+            listener.bind(value)
+            listener.listen(socket.SOMAXCONN)
+            descriptors.append(fcntl.fcntl(listener, fcntl.F_DUPFD_CLOEXEC, 100))
+        path.chmod(0o666)
+    return descriptors
+
+
 class Service:
     """One declared service and its process.
 
@@ -71,6 +91,14 @@ class Service:
         self.notify.setblocking(False)
         self.notify.bind(str(self.address))
         self.address.chmod(0o666)  # services run as users of their own
+        self.sockets = open_sockets(keys["socket-unit"]) if "socket-unit" in keys else []
+
+    def command(self):
+        if not self.sockets:
+            return self.keys["command"]
+        # Popen cannot renumber descriptors, and sh knows none above 9.
+        moves = " ".join(f"{3 + at}<&{descriptor}-" for at, descriptor in enumerate(self.sockets))
+        return ["/bin/bash", "-c", f'LISTEN_FDS={len(self.sockets)} exec "$@" {moves}', "bash", *self.keys["command"]]
 
     def environment(self):
         env = {"PATH": CLEAN_PATH, "HOME": "/root", "LANG": "C.UTF-8", "NOTIFY_SOCKET": str(self.address)}
@@ -91,8 +119,8 @@ class Service:
                 options = {"user": entry.pw_uid, "group": entry.pw_gid, "extra_groups": groups}
             with open(self.logs / f"{self.name}.log", "ab") as output:
                 self.popen = subprocess.Popen(
-                    self.keys["command"], stdin=subprocess.DEVNULL, stdout=output, stderr=output, cwd="/",
-                    env=self.environment(), start_new_session=True, **options)
+                    self.command(), stdin=subprocess.DEVNULL, stdout=output, stderr=output, cwd="/",
+                    env=self.environment(), start_new_session=True, pass_fds=self.sockets, **options)
         except (OSError, KeyError, ValueError) as error:
             log(f"{self.name} cannot be started: {error}")
             self.back_off()

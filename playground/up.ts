@@ -30,6 +30,8 @@ export interface UpOptions {
   readonly disks?: DiskKind | undefined;
   /** Whether the hosts' files are on this machine's disk, and not in memory. */
   readonly isOnDisk?: boolean;
+  /** Whether the hosts of a native cluster also run the session endpoint, on port 6433, and the relay. */
+  readonly hasSessions?: boolean;
   /**
    * How Pacemaker fences a lost node. The default, 'playground', uses the playground's simulated power switch.
    */
@@ -110,6 +112,7 @@ export async function bringUp(
         disks: options.disks ?? 'keeping',
         realDisk: options.isOnDisk === true ? cacheRoot(environment) : undefined,
         fencing: kind.fences ? (options.fencing ?? 'playground') : 'none',
+        hasSessions: options.hasSessions === true,
         repository: options.repository ?? repository,
         start,
         node: nodeFolder,

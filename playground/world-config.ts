@@ -56,6 +56,7 @@ export interface WorldConfig {
   /** A folder on a real disk, which then holds the hosts' files. Without it, they are in memory. */
   readonly realDisk?: string | undefined;
   readonly fencing: FencingKind;
+  readonly hasSessions?: boolean;
   /** The time at which `playground up` ran, in ISO format. */
   readonly since: string;
 }

@@ -43,8 +43,19 @@ if [ ! -e /etc/pgcm/created ]; then
     as_postgres() { env -u NOTIFY_SOCKET setpriv --reuid postgres --regid postgres --init-groups "\$@"; }
     as_postgres $pg_bin/pg_ctl status -D $pg_data >/dev/null ||
         as_postgres $pg_bin/pg_ctl start -s -w -D $pg_config_dir -l $pg_log
+    $(list_clients)
     as_postgres /usr/local/bin/pgcm create
     touch /etc/pgcm/created
 fi
+END
+}
+
+# The proxy uses the relay only if it keeps PgBouncer's list of users, which it reads from this function.
+list_clients() {
+    [ "$NODE_SESSIONS" = off ] || cat <<'END'
+as_postgres psql -Xqc "ALTER ROLE app PASSWORD 'playground';
+        CREATE OR REPLACE FUNCTION pgcm.clients(OUT name text, OUT secret text) RETURNS SETOF record
+        LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+        AS 'SELECT rolname, rolpassword FROM pg_authid WHERE rolcanlogin AND rolpassword IS NOT NULL'"
 END
 }

@@ -40,6 +40,15 @@ postgres-user = "pgcm"
 postgres-database = "postgres"
 
 $(cluster_manager_options)
+$(session_options)
+END
+    [ "$NODE_SESSIONS" = off ] || install -d -m 0700 /var/lib/pgcm-relay
+}
+
+session_options() {
+    [ "$NODE_SESSIONS" = off ] || cat <<'END'
+pgbouncer-session-port = 6433
+pgbouncer-users-file = "/etc/pgbouncer/userlist.txt"
 END
 }
 

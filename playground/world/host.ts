@@ -271,6 +271,7 @@ export class Host {
             .join(' ')}`,
           `CLUSTER_MANAGER=${config.cluster}`,
           ...[`NODE_AGENT=${config.agent}`, `NODE_FENCING=${config.fencing}`],
+          `NODE_SESSIONS=${config.hasSessions === true ? 'on' : 'off'}`,
           'POWER_SOCKET=/opt/power/socket',
           `PATRONI_SETTINGS=${Object.entries(config.patroni)
             .map((setting) => setting.join('='))

@@ -27,7 +27,7 @@ const options: TortureOptions = {
 };
 
 test('no acknowledged row is lost in two minutes of random faults and mistakes', async () => {
-  const cluster = await Cluster.up(options.name, { disks: 'losing' });
+  const cluster = await Cluster.up(options.name, { disks: 'losing', hasSessions: true });
   try {
     const lines: string[] = [];
     const { signal } = new AbortController();

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { eventually, stays } from '../support/eventually.js';
 import { InitHost } from './init-host.js';
@@ -37,6 +38,17 @@ describe('docker/init.py as PID 1', () => {
     assert.ok(second - first >= 290_000_000n, `restarted after ${second - first} ns`);
     assert.ok(host.restarts('a') >= 2);
     assert.match(host.output, /a ended, status 3/);
+  });
+
+  it('gives a service the sockets of a unit, in their order, at every start', async () => {
+    const [unit, paths] = [host.file('a.socket'), [host.file('one'), host.file('two')]];
+    writeFileSync(unit, `[Socket]\n${paths.map((path) => `ListenStream=${path}\n`).join('')}`);
+    const names = 'import socket; print(*(socket.socket(fileno=fd).getsockname() for fd in (3, 4)))';
+    const script = `echo $LISTEN_FDS $(python3 -c "${names}") >> FOLDER/starts`;
+    host.start(service('a', script, `socket-unit = "${unit}"\nrestart-delay = 0.05`));
+    await eventually(() => host.lines('starts').length >= 2);
+    const expected = `2 ${paths.join(' ')}`;
+    assert.deepEqual(host.lines('starts').slice(0, 2), [expected, expected]);
   });
 
   it('keeps trying to start a service whose program is missing', async () => {

@@ -44,6 +44,7 @@ async function run(options: TortureOptions, signal: AbortSignal): Promise<number
     cluster: options.cluster,
     agent: options.agent,
     disks: 'losing',
+    hasSessions: true,
     fencing: options.fencing ? 'playground' : 'none',
   });
   let keep = false;

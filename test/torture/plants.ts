@@ -202,7 +202,7 @@ fi
 
 /** The parts of a checkout that the hosts of the test cluster need. */
 const parts = [
-  ...['agent', 'docker', 'proto', 'templates', 'node_modules', 'package.json'],
+  ...['agent', 'docker', 'proto', 'systemd', 'templates', 'node_modules', 'package.json'],
   ...['dist/src', 'dist/bench', 'dist/playground', 'dist/test', 'test/torture/inside'],
 ];
 

@@ -1,12 +1,21 @@
 import { execFile, spawn, type ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, writeFileSync } from 'node:fs';
+import {
+  closeSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { Client, type ClientConfig } from 'pg';
 import { messageOf, PlaygroundError } from '../playground/errors.js';
+import { CREATE_CLIENTS_FUNCTION } from '../src/adapters/postgres/client/clients.js';
 import { sampleView } from '../src/adapters/templates/template-names.js';
 import { compileTemplate } from '../src/adapters/templates/template.js';
 import { runWithDeadline, withTimeout } from '../src/util/time/deadline.js';
@@ -22,6 +31,7 @@ import type { Programs } from './programs.js';
 const ports = {
   postgres: 25432,
   pgbouncer: 26432,
+  session: 26433,
   api: 28080,
   http: 28632,
   etcd: 22379,
@@ -91,14 +101,20 @@ export class Cluster {
   }
 
   /** Starts everything. Afterwards, pg01 is the primary, and clients can use the database `app` through PgBouncer. */
-  async start(): Promise<void> {
+  async start({ hasSessions = false } = {}): Promise<void> {
     for (const host of hosts) mkdirSync(join(this.folder, host), { mode: 0o700 });
     writeFileSync(this.#path('password'), this.#password, { mode: 0o600 });
     writeFileSync(this.#path('passfile'), `*:*:*:*:${this.#password}\n`, { mode: 0o600 });
     for (const host of databaseHosts) this.#configureDatabaseHost(host);
-    this.#configureApplicationHost();
+    this.#configureApplicationHost(hasSessions);
     await this.#startEtcd();
     this.#start('pgbouncer', this.#programs.pgbouncer, [this.#path('app01', 'pgbouncer.ini')]);
+    // The proxy looks for the relay in a folder beside that of its own socket.
+    if (hasSessions)
+      this.#start('relay', process.execPath, [
+        packageFile('dist', 'demo', 'relay.js'),
+        this.#path('app01-relay'),
+      ]);
     this.#startPgcm('app01', 'proxy');
     // These members wait until `pgcm create` has created the cluster on pg01.
     for (const host of ['pg02', 'pg03'] as const) this.#startPgcm(host, 'supervise');
@@ -111,8 +127,18 @@ export class Cluster {
     });
     await this.ask('pg01', `CREATE ROLE app LOGIN PASSWORD '${this.#password}'`);
     await this.ask('pg01', 'CREATE DATABASE app OWNER app');
+    if (hasSessions) await this.#startSessionEndpoint();
     // PgBouncer has no databases until `pgcm proxy` has read the route from etcd.
     await this.until('PgBouncer connects clients to pg01', async () => (await this.primary()) === 'pg01');
+  }
+
+  /** The relay needs the proxy's list of users, to log in again for a session. */
+  async #startSessionEndpoint(): Promise<void> {
+    const grants = 'GRANT USAGE ON SCHEMA pgcm TO app; GRANT EXECUTE ON FUNCTION pgcm.clients() TO app';
+    await this.ask('pg01', `CREATE SCHEMA pgcm; ${CREATE_CLIENTS_FUNCTION} ${grants}`, 'app');
+    const file = this.#path('app01', 'session.ini');
+    await this.until('the proxy has written session.ini', () => Promise.resolve(existsSync(file)));
+    this.#start('pgbouncer-session', this.#programs.pgbouncer, [file]);
   }
 
   /** Waits until both standbys stream from the primary, and at least one of them is synchronous. */
@@ -133,15 +159,23 @@ export class Cluster {
   /** The host to which PgBouncer connects clients. */
   async primary(): Promise<DatabaseHost> {
     const [row] = await this.askAsClient('SELECT host(inet_server_addr()) AS address');
-    const found = databaseHosts.find((host) => this.#addressOf(host) === row?.['address']);
-    if (found === undefined)
-      throw new Error(`PgBouncer connects to an unknown host: ${String(row?.['address'])}`);
+    return this.hostAt(String(row?.['address']));
+  }
+
+  hostAt(address: string): DatabaseHost {
+    const found = databaseHosts.find((host) => this.#addressOf(host) === address);
+    if (found === undefined) throw new Error(`PgBouncer connects to an unknown host: ${address}`);
     return found;
   }
 
   /** Where clients connect. */
   get pgbouncer() {
     return { host: this.#addressOf('app01'), port: ports.pgbouncer, password: this.#password };
+  }
+
+  /** Where clients get a session, if the cluster was started with `hasSessions`. */
+  get sessionEndpoint() {
+    return { ...this.pgbouncer, port: ports.session };
   }
 
   /** The address of the web page. Every database host serves the same. */
@@ -155,9 +189,9 @@ export class Cluster {
   }
 
   /** Runs a query on `host`, as a superuser. */
-  ask(host: DatabaseHost, sql: string): Promise<readonly Row[]> {
+  ask(host: DatabaseHost, sql: string, database = 'postgres'): Promise<readonly Row[]> {
     const server = { host: this.#path(host), port: ports.postgres };
-    return this.#query({ ...server, user: 'postgres', database: 'postgres' }, sql);
+    return this.#query({ ...server, user: 'postgres', database }, sql);
   }
 
   #query(config: ClientConfig, sql: string): Promise<readonly Row[]> {
@@ -285,7 +319,7 @@ export class Cluster {
     writeFileSync(this.#path(host, 'postgresql.conf'), lines.join(''));
   }
 
-  #configureApplicationHost(): void {
+  #configureApplicationHost(hasSessions: boolean): void {
     const template = this.#path('app01', 'pgbouncer.ini.template');
     const file = this.#path('app01', 'pgbouncer.ini');
     this.#configure('app01', {
@@ -298,8 +332,14 @@ export class Cluster {
       'probe-port': ports.postgres,
       // Closing PgBouncer's connections to a lost primary needs CAP_NET_ADMIN, and the demo runs without root.
       'destroy-sockets': false,
+      ...(hasSessions && {
+        'pgbouncer-session-port': ports.session,
+        'pgbouncer-users-file': this.#path('app01', 'users'),
+      }),
     });
-    const users = ['app', 'pgbouncer'].map((user) => `"${user}" "${this.#password}"\n`);
+    const users = [...(hasSessions ? [] : ['app']), 'pgbouncer'].map(
+      (user) => `"${user}" "${this.#password}"\n`,
+    );
     writeFileSync(this.#path('app01', 'users'), users.join(''));
     // Append the demo's address and paths to the normal template. PgBouncer uses the last value of each setting.
     const settings = `

@@ -5,12 +5,13 @@ import { stopwatch } from '../bench/cluster/with-playground.js';
 import { Clients, count, rate, type Experience } from './clients.js';
 import { Cluster } from './cluster.js';
 import { findPrograms } from './programs.js';
+import { SessionClient, SET, TIMEOUT } from './session.js';
 
 const help = `Usage: npm run demo -- [OPTIONS]
 
 Starts a PostgreSQL cluster with three servers on this machine. Clients write through PgBouncer. First, \`pgcm failover\`
-moves the primary. Then the demo kills the primary with kill -9. After each event, the demo shows what the clients
-noticed. At the end, the demo removes the cluster.
+moves the primary, and a session keeps its SET. Then the demo kills the primary with kill -9. After each event, the demo
+shows what the clients noticed. At the end, the demo removes the cluster.
 
 The demo needs Linux, but no root. If PostgreSQL, etcd or PgBouncer is missing, the demo downloads it with apt-get to
 ~/.cache/pgcm-demo, and installs nothing. Where it cannot, it uses postgres, etcd and pgbouncer from PATH.
@@ -22,7 +23,7 @@ Options
   --help         show this text
 
 Exit status
-  0  no acknowledged row was lost, and the switchover caused no error
+  0  no acknowledged row was lost, the switchover caused no error, and the session kept its setting
   1  something went wrong
   2  the command line is wrong
 `;
@@ -52,7 +53,7 @@ process.exitCode = await runProgram('demo', async (signal) => {
   try {
     tell('starting three PostgreSQL servers (pg01, pg02, pg03), PgBouncer and etcd on this machine');
     tell('  etcd has only one member here. A real cluster needs three');
-    await cluster.start();
+    await cluster.start({ hasSessions: true });
     tell('pg01 is the primary');
     const isGood = await demonstrate(cluster, tell);
     if (values.keep) {
@@ -62,14 +63,15 @@ process.exitCode = await runProgram('demo', async (signal) => {
     } else {
       tell('removing the cluster');
     }
-    if (!isGood) console.error('demo: the switchover caused errors, or acknowledged rows were lost');
+    if (!isGood)
+      console.error('demo: the switchover caused errors or lost a setting, or acknowledged rows were lost');
     return isGood ? 0 : 1;
   } finally {
     await cluster.stop();
   }
 });
 
-/** @returns false if a row was lost, or if the switchover caused an error */
+/** @returns false if a row was lost, or if the switchover caused an error or lost a setting */
 async function demonstrate(cluster: Cluster, tell: Tell): Promise<boolean> {
   const clients = new Clients(cluster);
   try {
@@ -77,13 +79,30 @@ async function demonstrate(cluster: Cluster, tell: Tell): Promise<boolean> {
     tell(`${count} clients write through PgBouncer. Each of them writes ${rate} rows per second`);
     await cluster.isComplete();
     tell('pg02 and pg03 copied the data from pg01 while the clients kept writing');
-    const planned = await move(cluster, clients, tell);
+    const [planned, keepsSetting] = await besideSession(cluster, tell, () => move(cluster, clients, tell));
     await cluster.isComplete();
     const unplanned = await kill(cluster, clients, tell);
-    return planned.errors === 0 && planned.lost + unplanned.lost === 0;
+    return keepsSetting && planned.errors === 0 && planned.lost + unplanned.lost === 0;
   } finally {
     clients.stop();
   }
+}
+
+/** @returns the result of `work`, and whether the session has its setting on another server afterwards */
+async function besideSession<T>(
+  cluster: Cluster,
+  tell: Tell,
+  work: () => Promise<T>,
+): Promise<readonly [T, boolean]> {
+  await using session = await SessionClient.open(cluster);
+  const before = await session.look();
+  tell(`one more client has a session on ${cluster.hostAt(before.address)}, and runs: ${SET}`);
+  const result = await work();
+  const { address, timeout } = await session.look();
+  tell(
+    `that session is now on ${cluster.hostAt(address)}, without a reconnect. SHOW statement_timeout: ${timeout}`,
+  );
+  return [result, timeout === TIMEOUT && address !== before.address];
 }
 
 async function move(cluster: Cluster, clients: Clients, tell: Tell): Promise<Experience> {

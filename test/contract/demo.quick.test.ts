@@ -62,6 +62,7 @@ describe('npm run demo', () => {
     const [planned = [], unplanned = []] = figures.map((match) => match.slice(1).map(Number));
     assert.deepEqual(planned.slice(0, 2), [0, 0], demo.output);
     assert.equal(unplanned[1], 0, demo.output);
+    assert.match(demo.output, /session is now on pg0[23], .*statement_timeout: 42s/);
     const [, folder = ''] = /^ +(\/tmp\/pgcm-demo-\w+)\/stop$/m.exec(demo.output) ?? assert.fail(demo.output);
     const run = (command: string, ...args: readonly string[]): string =>
       execFileSync(`${folder}/${command}`, args, { encoding: 'utf8', stdio: 'pipe' });

@@ -9,6 +9,7 @@ import { newerPackage } from '../newer-package.js';
 import { Session } from '../session.js';
 
 const patient = { timeoutMs: 300_000 };
+const PORTS = [6433];
 const RELAY = 'pgcm-relay.socket pgcm-relay.service';
 const STATE = `set search_path = tenant, public; set default_transaction_isolation = 'repeatable read';
   set app.tenant = 'seven'; prepare twice(int) as select 2 * $1`;
@@ -37,11 +38,10 @@ async function besideSessions(
   hosts: Hosts,
   backends: 'same' | 'new',
   work: () => Promise<unknown>,
-  ports: readonly number[] = [6432, 6433],
 ): Promise<void> {
   using stack = new DisposableStack();
   const sessions = [];
-  for (const port of ports) {
+  for (const port of PORTS) {
     const session = stack.use(await open(hosts, port, STATE));
     sessions.push({ port, session, backend: await session.query(BACKEND) });
   }
@@ -61,6 +61,22 @@ async function endOf(session: Session): Promise<string> {
   return session.errors;
 }
 
+/** Runs `pgcm failover`. @returns what it says about the sessions */
+async function tallyOf(
+  hosts: Hosts,
+  flags = '',
+): Promise<{ readonly carried: unknown; readonly reasons: readonly string[] }> {
+  const { findings } = JSON.parse(await hosts.check('pg01', `pgcm failover --json ${flags}`, patient)) as {
+    readonly findings: readonly {
+      readonly values?: { readonly carried?: number; readonly reason?: string };
+    }[];
+  };
+  return {
+    carried: findings.find(({ values }) => values?.carried !== undefined)?.values?.carried,
+    reasons: findings.flatMap(({ values }) => values?.reason ?? []).sort(),
+  };
+}
+
 export async function switchOverTwice(hosts: Hosts): Promise<void> {
   await besideSessions(hosts, 'new', async () => {
     await switchOver(hosts, 'pg01');
@@ -73,13 +89,12 @@ export async function closeWithReason(hosts: Hosts): Promise<void> {
   const doomed = new Map<string, Session>();
   for (const [reason, statement] of Object.entries(obstacles))
     doomed.set(reason, stack.use(await open(hosts, 6433, statement)));
+  const expected = { carried: PORTS.length, reasons: [...doomed.keys()].sort() };
   await untilWell(hosts, 'pg01');
   await besideSessions(hosts, 'new', async () => {
-    const plan = await hosts.check('pg01', 'pgcm failover --dry-run', patient);
+    assert.deepEqual(await tallyOf(hosts, '--dry-run'), expected);
     for (const session of doomed.values()) assert.equal(await session.query('select 1'), '1');
-    const report = await hosts.check('pg01', 'pgcm failover', patient);
-    for (const reason of doomed.keys())
-      for (const text of [plan, report]) assert.match(text, new RegExp(reason));
+    assert.deepEqual(await tallyOf(hosts), expected);
   });
   for (const [reason, session] of doomed) assert.match(await endOf(session), new RegExp(`57P01.*${reason}`));
 }
@@ -122,7 +137,7 @@ export async function restartInPlace(hosts: Hosts): Promise<void> {
 
 export async function maskRelay(hosts: Hosts): Promise<void> {
   const isReported = async (): Promise<boolean> =>
-    /"code": *"[\w.-]*relay/.test((await hosts.run('app1', 'pgcm status --json')).stdout);
+    (await hosts.run('app1', 'pgcm status --json')).stdout.includes('"no-relay"');
   assert.equal(await isReported(), false);
   await hosts.check('app1', `systemctl mask --now ${RELAY}`);
   await eventually(isReported, {

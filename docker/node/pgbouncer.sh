@@ -1,6 +1,8 @@
 # PgBouncer, as operators run it: pgcm renders pgbouncer.ini from the template beside it.
 
 configure_pgbouncer() {
+    # PgBouncer must be able to read the session.ini that pgcm proxy creates.
+    [ "$NODE_SESSIONS" = off ] || install -d -g postgres -m 2755 /etc/pgbouncer
     # Nobody has a password in here: who reaches the port is inside.
     write /etc/pgbouncer/userlist.txt root:postgres 0640 <<'END'
 "app" ""

@@ -15,9 +15,9 @@ const ALL_ROWS = `select count(*), md5(string_agg(id::text, ' ' order by id)) fr
   .map((name) => `select id from written_on_${name}`)
   .join(' union all ')}) as rows`;
 
-/** Sessions that are never idle. A switchover closes them, and they come back. */
+/** Sessions that are never idle. pgbench goes on without a client that gets an error, and prints that. */
 const BUSY_SESSIONS = `printf '%s\\n' 'BEGIN;' 'SELECT pg_sleep(0.02);' 'COMMIT;' >/root/busy.sql
-  while :; do pgbench -n -c 3 -T 3600 -f /root/busy.sql '${connectionTo(6433)}'; sleep 0.1; done`;
+  exec pgbench -n -M prepared -c 3 -T 36000 -f /root/busy.sql '${connectionTo(6433)}' 2>/root/busy.err`;
 
 describe(`${count} switchovers in a row, on installed hosts with backups`, () => {
   let hosts: Hosts;
@@ -47,9 +47,8 @@ describe(`${count} switchovers in a row, on installed hosts with backups`, () =>
     for (let number = 1; number <= count; number += 1) {
       const target = databaseHosts[number % databaseHosts.length] ?? '';
       const { status, stdout, stderr } = await hosts.run('pg01', `pgcm failover --to ${target}`, patient);
-      // The command says this if it has waited in vain for the proxies to close the sessions.
-      assert.doesNotMatch(stderr, /some sessions may end/);
-      assert.match(stderr, /sessions\.close/);
+      // The command logs this if it closes sessions, or has waited in vain for a relay.
+      assert.doesNotMatch(stderr, /sessions\.close/);
       assert.equal(status, 0, `switchover ${number}: ${stdout}${stderr}`);
       assert.doesNotMatch(stderr, /preparation\.error/);
       assert.equal(await primaryOf(hosts), target);
@@ -68,6 +67,7 @@ describe(`${count} switchovers in a row, on installed hosts with backups`, () =>
     // Only the packet rule protects clients that cancel statements, or reach the limit of their role.
     await (withoutNftables ? switchOften() : withCrowd(hosts, switchOften));
     await writers.stopAndCheck();
+    assert.equal(await hosts.check('app1', 'cat /root/busy.err; systemctl is-active busy-sessions'), 'active\n');
   });
 
   it('need no repair', async () => {

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { CONNECT_QUERY_MARK } from '../../../domain/routing/connect-query.js';
+import { CONNECT_QUERY_MARK } from '../../../domain/relay/connect-query.js';
 import type { BouncerSettings, Parameter } from './derive.js';
 import { PRIMARY_ONLY } from './primary-only.js';
 import { STARTUP_SETTINGS } from './startup-settings.js';
@@ -38,6 +38,9 @@ export function trackedByRelay({
   return [...names, `${MARK}_${createHash('sha256').update(names.join()).digest('hex').slice(0, 8)}`];
 }
 
+/** Whether this track_extra_parameters has settings that PgBouncer can apply only through the relay. */
+export const isLongList = (list: string | undefined): boolean => list?.includes(`${MARK}_`) === true;
+
 /** The settings in [pgbouncer] that lines to the relay need. */
 export function relayedSettings(bouncer: RelayedBouncer): BouncerSettings {
   const { settings, isRecent, isAllRelayed, running } = bouncer;
@@ -45,7 +48,8 @@ export function relayedSettings(bouncer: RelayedBouncer): BouncerSettings {
     // A connection to the relay serves one client. PgBouncer then closes it without a reset.
     server_lifetime: 0,
     // The relay makes logins wait, and has its own limit for a server that does not answer.
-    server_connect_timeout: 0,
+    // With 0, PgBouncer would give up each connection over TCP at once.
+    server_connect_timeout: 3_600,
     server_login_retry: 0,
     min_pool_size: 0,
   };

@@ -6,6 +6,7 @@ import type { Cluster } from '../acceptance/cluster.js';
 import { testWithoutOneNode, waitUntilHealthy } from './recovery.js';
 import { Administrator } from './administrator.js';
 import { createArchive } from './archive.js';
+import { switchOverAndKillRelay } from './carry.js';
 import { violations } from './checks.js';
 import { FaultSchedule, type Storm } from './schedule.js';
 import { collectEvidence, lastErrors } from './evidence.js';
@@ -15,6 +16,7 @@ import { MistakeSchedule, needsArchive, type PlannedMistake } from './mistake-sc
 import { Operations } from './operations.js';
 import type { TortureOptions } from './options.js';
 import { testOutdatedRecord } from './outdated-record.js';
+import { Random } from './random.js';
 import { Site } from './site.js';
 import { causeFailover, causeFaults, switchOn, endLeftoverFaults } from './storm.js';
 import { Timeline } from './timeline.js';
@@ -101,6 +103,8 @@ class TortureRun {
   readonly #absences: number[] = [];
   readonly #administrator: Administrator;
   readonly #operations: Operations | undefined;
+  /** Set if a switchover comes before each storm. */
+  readonly #carrying: Random | undefined;
 
   constructor(
     private readonly site: Site,
@@ -109,9 +113,10 @@ class TortureRun {
     private readonly signal: AbortSignal,
   ) {
     this.#administrator = new Administrator(site, options.mistakes, say, signal);
-    // An operation could hide a planted bug.
+    // An operation or a switchover could hide a planted bug.
     const operates = options.cluster === 'native' && options.plant === undefined;
     this.#operations = operates ? new Operations(site, options.seed, say) : undefined;
+    this.#carrying = operates ? new Random(options.seed) : undefined;
   }
 
   /** Runs storms until the time is up or a check fails. @returns the violations found */
@@ -123,6 +128,8 @@ class TortureRun {
     if (first.length > 0) return first;
     await this.#administrator.begin();
     while (this.#shouldContinue()) {
+      const wrong = await this.#carrySessions();
+      if (wrong.length > 0) return wrong;
       const storm = schedule.next();
       const found = await this.#runStorm(storm, mistakes.next());
       const planned = [...storm.chain, ...storm.faults].map(({ kind }) => kind);
@@ -133,6 +140,12 @@ class TortureRun {
     if (missing.length > 0) return missing;
     const found = this.options.cluster === 'native' ? await this.#restoreEtcd() : [];
     return found.length > 0 ? found : this.#administrator.restoreViolations();
+  }
+
+  async #carrySessions(): Promise<readonly string[]> {
+    if (this.#carrying === undefined) return [];
+    await switchOverAndKillRelay(this.site, this.#carrying, this.say, this.signal);
+    return this.#recover();
   }
 
   async #restoreEtcd(): Promise<readonly string[]> {
@@ -171,8 +184,7 @@ class TortureRun {
         : kindsWith(cluster).filter((kind) => !this.#faults.includes(kind));
     const unmade =
       minutes < minutesForAll ? [] : mistakes.filter((kind) => !this.#administrator.made.includes(kind));
-    // The first storm begins with a switchover, unless it has another opener.
-    const mustCarry = cluster === 'native' && opener === undefined && minutes > 0;
+    const mustCarry = this.#carrying !== undefined && minutes > 0;
     return [
       ...(mustCarry && this.site.writers.count('carried') === 0
         ? [`no session was carried in ${minutes} minutes`]

@@ -1,6 +1,6 @@
 /** The awkward crowd in a benchmark. It uses the PgBouncer of the application host. */
 import type { Playground } from '../../playground/client.js';
-import { sql, waitUntilHealthy } from '../cluster/cluster.js';
+import { configure, sql, waitUntilHealthy } from '../cluster/cluster.js';
 import { patient } from '../cluster/patience.js';
 import { primaryOf } from '../cluster/replication.js';
 import { InstalledCluster } from '../installed/cluster.js';
@@ -11,16 +11,17 @@ import type { CrowdConfig } from './crowd.js';
 import { NEED_NEW_PGBOUNCER } from './kinds.js';
 import { CREATE_CROWD, DROP_CROWD, poolsCommand } from './site.js';
 
-/** While `work` runs, the cluster has the crowd's roles and pools. */
+/** While `work` runs, the cluster has the crowd's roles and pools, and pools transactions. */
 export async function withCrowdSite(
   playground: Playground,
   signal: AbortSignal,
   work: () => Promise<void>,
 ): Promise<void> {
-  const change = async (statements: string, command: string): Promise<void> => {
+  const change = async (statements: string, command: string, mode: string): Promise<void> => {
     await sql(playground, (await primaryOf(playground)).name, statements, 'app');
     // The PgBouncer in front of Patroni always has the pools.
     if (!(playground instanceof InstalledCluster)) return;
+    await configure(playground, { 'pool-mode': mode });
     const { status, stderr } = await playground.exec(clientHost, ['sh', '-c', command], {
       timeoutMs: 120_000,
     });
@@ -28,11 +29,11 @@ export async function withCrowdSite(
       throw new Error(`${clientHost}: cannot change the pools of the crowd: ${stderr.trim()}`);
     await waitUntilHealthy(playground, signal);
   };
-  await change(CREATE_CROWD, poolsCommand('add'));
+  await change(CREATE_CROWD, poolsCommand('add'), 'transaction');
   try {
     await work();
   } finally {
-    await change(DROP_CROWD, poolsCommand('remove'));
+    await change(DROP_CROWD, poolsCommand('remove'), 'session');
   }
 }
 

@@ -32,6 +32,8 @@ describe(`${count} switchovers in a row, on installed hosts with backups`, () =>
     }
     await hosts.check('pg01', 'install --directory --owner=postgres /mnt/shared/backups');
     await hosts.check('pg01', 'pgcm backup setup /mnt/shared/backups --verify-every 0', patient);
+    // The awkward crowd needs pools. The sessions use port 6433.
+    await hosts.check('pg01', 'pgcm config set pool-mode=transaction', patient);
     writers = await Writers.start(hosts, names);
     // Neither a backup nor a preparation may depend on what a site has set for its superuser or in its database postgres.
     const rules = `CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''no DDL''; END';
@@ -67,7 +69,10 @@ describe(`${count} switchovers in a row, on installed hosts with backups`, () =>
     // Only the packet rule protects clients that cancel statements, or reach the limit of their role.
     await (withoutNftables ? switchOften() : withCrowd(hosts, switchOften));
     await writers.stopAndCheck();
-    assert.equal(await hosts.check('app1', 'cat /root/busy.err; systemctl is-active busy-sessions'), 'active\n');
+    assert.equal(
+      await hosts.check('app1', 'cat /root/busy.err; systemctl is-active busy-sessions'),
+      'active\n',
+    );
   });
 
   it('need no repair', async () => {

@@ -9,7 +9,7 @@ import { newerPackage } from '../newer-package.js';
 import { Session } from '../session.js';
 
 const patient = { timeoutMs: 300_000 };
-const PORTS = [6433];
+const PORTS = [6432, 6433];
 const RELAY = 'pgcm-relay.socket pgcm-relay.service';
 const STATE = `set search_path = tenant, public; set default_transaction_isolation = 'repeatable read';
   set app.tenant = 'seven'; prepare twice(int) as select 2 * $1`;

@@ -21,6 +21,7 @@ export class OrderedLane {
       ...this.relay.orders,
       ...same,
       patience: PATIENCE,
+      leavesSlots: true,
       // A former primary takes no more commits. A standby that stops ends its sessions by itself.
       ...(isForReaders !== undefined && { needsPrimary: !isForReaders, drainFor: isForReaders ? NEVER : 0 }),
       ...(tls && { tls: { mode: tls.mode as RelayTls['mode'], context: createSecureContext(tls) } }),

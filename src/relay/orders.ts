@@ -20,6 +20,8 @@ export interface RelayOrders {
   readonly patience: Milliseconds;
   readonly tls: RelayTls;
   readonly keepAlive?: SetKeepAliveOptions;
+  /** Whether a new session is refused if it would take one of the last connections of its server. */
+  readonly leavesSlots?: boolean;
   /** These replace `servers` for single databases. */
   readonly detours?: readonly LaneDetour[];
   /** What PgBouncer sends on a pooled connection after each transaction. */
@@ -47,6 +49,8 @@ export interface RelaySessionSummary {
   /** `held` means that its state has been read, and that its backend may go. */
   readonly activity: 'idle' | 'busy' | 'held';
   readonly moves: number;
+  /** Whether its last reading has found what a pooled client would lose. */
+  readonly keepsState?: boolean;
   /** Why a move would close it, as far as is known, or why it has been closed. */
   readonly obstacle: { readonly reason: ObstacleReason; readonly detail: string } | undefined;
 }

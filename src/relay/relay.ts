@@ -6,12 +6,12 @@ import { asText, type LaneQueue } from '../domain/relay/lanes.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/time/clock.js';
 import { LOGIN_TIMEOUT } from './carrier.js';
-import { LoginDesk, type RelayPool } from './login/desk.js';
+import { LoginDesk } from './login/desk.js';
 import type { CarryObstacle } from './obstacle.js';
 import type { RelaySessionSummary, RelayOrders } from './orders.js';
 import { PooledPipe } from './pooled-pipe.js';
 import { RelaySession, type SessionHome } from './session.js';
-import { StoredCodeCache } from './state/stored-code.js';
+import { StoredCodeCache } from './state/code-cache.js';
 import { isSameTarget } from './wire/connect.js';
 import { CANCEL_REQUEST, GSS_REQUEST, SSL_REQUEST } from './wire/frames.js';
 import { FirstLogin } from './wire/login.js';
@@ -19,6 +19,8 @@ import { FirstLogin } from './wire/login.js';
 /** PostgreSQL's own limit, and as much for the placeholders that PgBouncer adds for a replication client. */
 const LONGEST_STARTUP = 20_000;
 const BACKGROUND_JOBS = 2;
+/** Each takes about 65 kB. The other sessions log in when they move. */
+const MOST_EARLY_LOGINS = 400;
 const HEAD_START: Milliseconds = 1_000;
 const REMEMBERED_CLOSINGS = 1_000;
 
@@ -38,8 +40,6 @@ export interface RelayReport {
   /** This and `closed` count from the start of the last pause. */
   readonly carried: number;
   readonly closed: readonly RelaySessionSummary[];
-  /** The pools whose last client PgBouncer has welcomed with outdated defaults. RECONNECT cures that. */
-  readonly stalePools: readonly RelayPool[];
 }
 
 /** Stands between the PgBouncer of a session endpoint and PostgreSQL, and carries sessions to another server. */
@@ -102,7 +102,8 @@ export class SessionRelay {
     for (const session of this.#sessions) session.follow();
     if (orders.next === undefined || (next !== undefined && isSameTarget(next, orders.next))) return;
     this.survey();
-    for (const session of this.#sessions) this.later(() => session.logInEarly());
+    for (const session of this.#sessions.values().take(MOST_EARLY_LOGINS))
+      this.later(() => session.logInEarly());
   }
 
   /** Reads each session, so that the report can tell which ones a move would close. */
@@ -153,7 +154,6 @@ export class SessionRelay {
       isFull: this.logins.admitted.size >= (this.orders.mostSessions ?? Infinity),
       carried: this.#carried,
       closed: [...this.#closed],
-      stalePools: [...this.logins.stale.values()],
     };
   }
 

@@ -8,9 +8,10 @@ import type { LoginHome } from './login/first-backend.js';
 import { Opening, type OpeningOwner } from './login/opening.js';
 import { CarryObstacle } from './obstacle.js';
 import type { RelaySessionSummary } from './orders.js';
+import { keepsState } from './state/keeps-state.js';
 import { StateEvidence, WINDOW } from './state/evidence.js';
 import { readLogin, readState, type CarriedState } from './state/read-state.js';
-import type { StoredCodeCache } from './state/stored-code.js';
+import type { StoredCodeCache } from './state/code-cache.js';
 import type { Backend, BackendOwner } from './wire/backend.js';
 import { isSameTarget, sendCancel, type RelayTarget } from './wire/connect.js';
 import * as wire from './wire/frames.js';
@@ -59,7 +60,11 @@ export class RelaySession implements BackendOwner, OpeningOwner, wire.FrameReade
   /** It is valid until the client's next message. */
   #reading: CarriedState | CarryObstacle | undefined;
   /** What the last reading and the last check of the login have found, for the report. */
-  readonly #found: { state?: CarryObstacle | undefined; login?: CarryObstacle | undefined } = {};
+  readonly #found: {
+    state?: CarryObstacle | undefined;
+    login?: CarryObstacle | undefined;
+    keepsState?: boolean;
+  } = {};
   #work: Promise<void> | undefined;
   #attempt: { readonly server: RelayTarget; readonly stop: AbortController } | undefined;
   #cancels: Promise<unknown> | undefined;
@@ -118,6 +123,7 @@ export class RelaySession implements BackendOwner, OpeningOwner, wire.FrameReade
       port: this.#backend?.isOpen === true ? this.#backend.socket.localPort : undefined,
       activity: isHeld ? 'held' : this.#isIdle ? 'idle' : 'busy',
       moves: this.#moves,
+      keepsState: this.#found.keepsState === true,
       obstacle: obstacle && { reason: obstacle.reason, detail: obstacle.detail },
     };
   }
@@ -248,8 +254,8 @@ export class RelaySession implements BackendOwner, OpeningOwner, wire.FrameReade
   see(type: string, body: Buffer, isWhole: boolean): void {
     this.#pipeline.received(type, type === 'Z' ? String.fromCharCode(body[0] ?? 0) : '');
     if (type === 'Z' && this.#pipeline.isAnswered) this.#evidence.settle();
-    else if (type === 'S') this.#evidence.reported(wire.stringAt(body, 0));
-    else if (type === 'E' && this.#evidence.lost.sequences) {
+    else if (type === 'S') this.#evidence.reported(wire.stringsIn(body));
+    else if (type === 'E' && this.#moves > 0) {
       // No statement can set currval without changing the sequence. Its loss shows only as this error.
       const fields = wire.fieldsOf(body);
       if (fields.get('C') === '55000' && (!isWhole || /^(?:currval|lastval)/.test(fields.get('R') ?? '')))
@@ -345,7 +351,7 @@ export class RelaySession implements BackendOwner, OpeningOwner, wire.FrameReade
     if (!backend.isOpen || !backend.giveBack(() => this.#advance())) return;
     for (const [name, value] of backend.parameters) {
       if (this.#told?.get(name) === value) continue;
-      this.#evidence.reported(name);
+      this.#evidence.reported([name, value]);
       this.#client.write(wire.frame('S', name, value));
     }
     this.#told = undefined;
@@ -385,9 +391,9 @@ export class RelaySession implements BackendOwner, OpeningOwner, wire.FrameReade
   async meet(backend: Backend, connectQuery: Buffer | undefined): Promise<void> {
     try {
       if (this.#doubt !== undefined) return;
-      const { version, defaults } = await readLogin(backend);
+      const { defaults } = await readLogin(backend);
       this.#carrier.defaults = defaults;
-      this.#evidence.learn(await this.#home.codes.get(backend, this.#login.database, version));
+      this.#evidence.learn(await this.#home.codes.atLogin(backend, this.#login.database));
       if (connectQuery !== undefined) this.#evidence.read('Q', connectQuery, true, true);
     } catch (error) {
       if (backend.isOpen) this.#evidence.doubt = obstacleOf(error);
@@ -403,6 +409,7 @@ export class RelaySession implements BackendOwner, OpeningOwner, wire.FrameReade
   #keep(reading: CarriedState | CarryObstacle): void {
     this.#reading = reading;
     this.#found.state = reading instanceof CarryObstacle ? reading : undefined;
+    this.#found.keepsState = keepsState(reading);
     this.#wantsReading = false;
   }
 
@@ -442,7 +449,7 @@ export class RelaySession implements BackendOwner, OpeningOwner, wire.FrameReade
         throw new CarryObstacle('not-restored', 'server_encoding');
       }
       this.#adopt(backend);
-      Object.assign(this.#evidence.lost, { sequences: true, unnamed: !hasUnnamed });
+      this.#evidence.moved(state, hasUnnamed);
       this.#failingSince = undefined;
       this.#isAdrift = false;
       this.#moves += 1;

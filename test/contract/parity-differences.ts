@@ -28,7 +28,7 @@ export const DIFFERENCES = {
   },
   digits: {
     client: '`extra_float_digits` in its connection string',
-    gets: "the role's default",
+    gets: "the role's default, if PgBouncer has started with all databases pooled",
     isSilent: true,
   },
   objects: {
@@ -43,7 +43,7 @@ export const DIFFERENCES = {
   },
   startup: {
     client: 'other settings in its connection string, such as `statement_timeout`',
-    gets: 'a refused login. Use `ALTER ROLE`',
+    gets: 'a refused login if PgBouncer has started with all databases pooled. Use `ALTER ROLE`',
     isSilent: false,
   },
 } as const;

@@ -62,6 +62,7 @@ const sourcesOf = (
   },
   slots: () => Promise.resolve(slots),
   plainClients: () => Promise.resolve([]),
+  keepState: () => Promise.resolve([]),
   ...more,
 });
 
@@ -119,6 +120,20 @@ describe('a change of the pools', () => {
     const plain = sourcesOf(facts, { plainClients: () => Promise.resolve(['app from ::1']) });
     assert.equal(await refusal(plain, tls), 'pool-change-locks-out');
     assert.equal(await refusal(sourcesOf(facts), tls), undefined);
+  });
+
+  it('pools no database whose roles keep state', async () => {
+    const facts = await cluster({ pools: { ...setup, hasModes: true } });
+    const keeping = (database: string): PoolSources =>
+      sourcesOf(facts, { keepState: () => Promise.resolve([{ role: 'a', database }]) });
+    const [one, all] = [
+      specOf({ 'database.shop.pool-mode': 'transaction' }),
+      specOf({ 'pool-mode': 'transaction' }),
+    ];
+    assert.equal(await refusal(keeping('shop'), one), 'pool-change-drops-state');
+    assert.equal(await refusal(keeping('blog'), one), undefined);
+    assert.equal(await refusal(keeping('blog'), all), 'pool-change-drops-state');
+    assert.equal(await refusal(keeping('shop'), all, one), undefined);
   });
 
   it('is reported by host: applied, down or failed', async () => {

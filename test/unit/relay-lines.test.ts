@@ -5,7 +5,7 @@ import { settingsOf } from '../../src/adapters/pgbouncer/endpoints/derive.js';
 import { isLongList } from '../../src/adapters/pgbouncer/endpoints/relayed-settings.js';
 import { connectionValue, databaseEntries } from '../../src/adapters/pgbouncer/ini.js';
 import { laneText, pastRelay, type LaneSituation } from '../../src/adapters/pgbouncer/relayed/lane-text.js';
-import { modeChanges } from '../../src/cli/operations/pool-modes.js';
+import { modeChanges } from '../../src/cli/pool-mode/modes.js';
 import { poolRulesOf } from '../../src/domain/operations/spec-pools.js';
 import { RELAY_SOCKETS } from '../../src/domain/relay/lanes.js';
 import { whyNoSessions } from '../../src/domain/relay/session-fit.js';
@@ -53,7 +53,7 @@ describe('the file of a PgBouncer with a relay', () => {
   });
 
   it('sends an imported database to its source under the name that it has there', () => {
-    const source = { host: '10.9.9.9', port: 5432, user: 'u', tls: 'prefer', authority: '' } as const;
+    const source = { host: '10.9.9.9', port: 5432, user: 'u', tls: 'require', authority: '' } as const;
     const { text, route } = textOf("shop = host='10.9.9.9' port='5432' dbname='postgres'", 'session', {
       source: { ...source, databases: ['shop'], sourceNames: ['postgres'] },
     });

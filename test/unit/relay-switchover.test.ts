@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { relayFindings } from '../../src/checks/findings/relay.js';
+import { relayFindings } from '../../src/checks/relay/findings.js';
 import { fullEndpointFindings } from '../../src/checks/findings/endpoints.js';
 import type { ProxyState } from '../../src/domain/cluster/switchover.js';
 import { healthyFacts } from '../fakes/facts.js';
@@ -63,10 +63,8 @@ describe('the status of a relay', () => {
   const found = async (parts: Partial<ProxyState>): Promise<readonly (readonly string[])[]> => {
     const cluster = new FakeCluster();
     cluster.proxies.put({ ...proxyOf('app01'), ...parts });
-    const facts = {
-      ...healthyFacts(),
-      proxies: { kind: 'answer', value: await cluster.proxies.list() },
-    } as const;
+    const { facts: healthy } = await healthyFacts();
+    const facts = { ...healthy, proxies: { kind: 'answer', value: await cluster.proxies.list() } } as const;
     return [...relayFindings(facts), ...fullEndpointFindings(facts)].map(({ code, weight }) => [
       code,
       weight,

@@ -85,6 +85,7 @@ const endpoints = z.array(
       }),
     ),
     servers: z.array(text),
+    keepState: z.array(z.object({ role: text, database: text })).optional(),
     survey: z
       .object({
         carried: z.number(),

@@ -8,19 +8,19 @@ import { isOfSwitchover, primaryNode, topologyOf, valueOf, type Facts } from '..
 import { accessFindings } from './access.js';
 import { badBackupFindings, badPageFindings } from './bad-pages.js';
 import { checkupFindings, isSlowToPromote, uncheckedFindings } from './checkups.js';
-import { carriedSessionFindings, relayFindings } from './relay.js';
+import { carriedSessionFindings, relayFindings } from '../relay/findings.js';
 import { differenceFindings } from './differences.js';
 import {
   brokenEndpointFindings,
   fullEndpointFindings,
   closedSessionFindings,
-  needsSessionFindings,
   oldBouncerFindings,
   packetRuleFindings,
   publicEndpointFindings,
   absentAddressFindings,
   healthCheckFindings,
 } from './endpoints.js';
+import { needsSessionFindings } from './server/kept-state.js';
 import {
   knownUnloggedFindings,
   lostBackupFindings,

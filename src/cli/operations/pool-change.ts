@@ -19,6 +19,7 @@ import type { ProxyRegistry } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
+import { becomesPooled, modeChanges } from '../pool-mode/modes.js';
 
 /** What `pgcm config` does before and after it stores a change of the pools. */
 
@@ -28,6 +29,8 @@ export interface PoolSources {
   readonly names: (signal: AbortSignal) => Promise<Readonly<Record<'database' | 'role', readonly string[]>>>;
   /** Those of the primary. */
   readonly slots: (signal: AbortSignal) => Promise<ConnectionSlots>;
+  /** The roles that have been seen with what a pooled client would lose. */
+  readonly keepState: (signal: AbortSignal) => Promise<readonly { role: string; database: string }[]>;
   /** One description for each client that is connected over TCP without TLS. Throws if a running host does not answer. */
   readonly plainClients: (signal: AbortSignal) => Promise<readonly string[]>;
 }
@@ -59,6 +62,7 @@ export async function whyNotPools(
       (await unknownName(change, () => sources.names(signal))) ??
       hindrance(change, proxies) ??
       (await shortage(change, proxies, seen, () => sources.slots(signal))) ??
+      (await lostState(change, proxies, () => sources.keepState(signal))) ??
       (await lockOut(change, () => sources.plainClients(signal)))
     );
   } catch (error) {
@@ -128,6 +132,17 @@ async function shortage(
     ...clientConnections(rules, hosts),
     advised: roundedUp(needed + reserved, 50),
   });
+}
+
+async function lostState(
+  change: PoolChange,
+  proxies: readonly ProxyState[],
+  ask: () => ReturnType<PoolSources['keepState']>,
+): Promise<Problem | undefined> {
+  if (modeChanges(change, proxies).toPooling.length === 0) return undefined;
+  const losers = (await ask()).filter(({ database }) => becomesPooled(change, proxies, database));
+  const roles = [...new Set(losers.map(({ role, database }) => oneLine(`${role} in ${database}`)))];
+  return roles.length === 0 ? undefined : poolRefusal('pool-change-drops-state', [], { roles });
 }
 
 async function lockOut(

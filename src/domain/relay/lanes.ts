@@ -21,6 +21,9 @@ export const RELAY_SOCKETS: readonly string[] = [
   ...[0, POOLED_OFFSET].flatMap((offset) => laneNames.map((name) => laneSocket(LANE_PORTS[name] + offset))),
 ];
 
+/** How many of the connections that clients may use the relays leave to pgcm, and to transaction pools. */
+export const spareSlots = (maxConnections: number): number => Math.min(20, Math.floor(maxConnections / 20));
+
 export interface LaneServer {
   readonly host: string;
   readonly port: number;
@@ -59,6 +62,8 @@ export interface RelayedSession {
   readonly port?: number | undefined;
   /** `held` means that its state has been read, and that its backend may go. */
   readonly activity: 'idle' | 'busy' | 'held';
+  /** Whether its last reading has found what a pooled client would lose. */
+  readonly keepsState?: boolean | undefined;
   /** Why a move would close it, as far as is known, or why it has been closed. */
   readonly obstacle?: { readonly reason: string; readonly detail: string } | undefined;
 }

@@ -1,5 +1,6 @@
 import type { Overrides } from './overrides.js';
 import type { PoolReader } from './pool-limit.js';
+import type { PoolRenewer } from './renewal.js';
 import type { Milliseconds } from '../time.js';
 
 /**
@@ -42,6 +43,8 @@ export interface BouncerPool {
   readonly poolMode: PoolMode | undefined;
   /** Whether the last rehearsal has found its login closed. Its clients then wait in vain, through no fault of the cluster. */
   readonly isClosed?: boolean;
+  /** Whether the relay holds its sessions. SHOW DATABASES leaves out an unused database of the line `*`. */
+  readonly isRelayed?: boolean;
 }
 
 /**
@@ -58,6 +61,8 @@ export interface Bouncer {
   readonly connections?: { reconnect(signal: AbortSignal): Promise<void> };
 
   readonly poolReader?: PoolReader;
+
+  readonly renewer?: PoolRenewer;
 
   /** The only way to change a setting without the file. */
   readonly overrides: Overrides;

@@ -4,14 +4,10 @@ import type { RelayOrders } from '../orders.js';
 import { askCatalog, statement } from '../state/questions.js';
 import type { Backend } from '../wire/backend.js';
 import { isSameTarget, type RelayTarget } from '../wire/connect.js';
+import { FreeSlots } from './free-slots.js';
 import type { LoginSettings } from './placeholders.js';
 
 const MOST_POOLS = 2_000;
-
-export interface RelayPool {
-  readonly user: string;
-  readonly database: string;
-}
 
 /** The settings of a pool's last client. The next one probably has the same, and then needs only one login. */
 export interface LoginGuess {
@@ -51,7 +47,7 @@ export class LoginDesk {
   /** For each pool, what PostgreSQL has last reported to a login without settings. */
   readonly defaults = new Recent<LoginSettings>();
   readonly guesses = new Recent<LoginGuess>();
-  readonly stale = new Recent<RelayPool>();
+  readonly slots = new FreeSlots();
   /** For each pool, its latest login, until a client has taken that or its backend is gone. */
   readonly unclaimed = new Map<string, Promise<void>>();
   #orders: RelayOrders | undefined;

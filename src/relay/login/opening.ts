@@ -107,6 +107,7 @@ export class Opening {
       refusal = error;
       logins.admitted.delete(this.#id);
       await this.#answering;
+      await this.#first.drop();
       return known;
     });
     const placeholders = new Placeholders(defaults, this.#home.orders.tracked ?? []);
@@ -145,7 +146,11 @@ export class Opening {
       this.#guess = await this.#tryGuess(server, signal);
       return this.#guess?.defaults ?? new Map((await this.#logIn(NONE, server, signal)).parameters);
     });
-    if (!this.#isReplication) logins.defaults.set(this.#pool, defaults);
+    if (this.#isReplication) return defaults;
+    logins.defaults.set(this.#pool, defaults);
+    const { backend } = this.#first;
+    if (backend !== undefined && this.#home.orders.leavesSlots === true)
+      await logins.slots.requireRoom(backend);
     return defaults;
   }
 
@@ -233,10 +238,6 @@ export class Opening {
     if (query === undefined || passed === undefined) return NONE;
     this.inbox.remove(query);
     this.#client.write(Buffer.concat([...Array<Buffer>(passed.statements).fill(frame('C', 'SET')), READY]));
-    const { stale } = this.#home.logins;
-    const { user, database } = this.#login;
-    if (passed.isStale === true) stale.set(this.#pool, { user, database });
-    else if (passed.isStale === false) stale.delete(this.#pool);
     if (passed.refusal !== undefined) throw passed.refusal;
     return passed.settings;
   }

@@ -67,6 +67,8 @@ export const poolRefusal = problems({
     "correct the name. If you create it later, or only PgBouncer's template has it, add --force"],
   'pool-change-too-large': (v: Record<'hosts' | 'perHost' | 'sessions' | 'needed' | 'total' | 'reserved' | 'advised', number>) => [`${v.hosts} hosts with up to ${v.perHost} pooled connections each, ${v.sessions} sessions and pgcm could need ${v.needed} connections, but max_connections = ${v.total} admits ${v.total - v.reserved}`,
     `choose smaller values, or first run: pgcm config set max_connections=${v.advised} --restart. If some hosts never have clients, pgcm config set takes --force`],
+  'pool-change-drops-state': (v: { roles: Names }) => [`these roles keep settings, locks or other state in their sessions, and would silently lose that: ${some(v.roles, 5)}`,
+    'connect such clients to port 6433 first, or add --force'],
   'pool-change-unchecked': (v: { error: ForeignText }) => [`pgcm cannot check the change, because ${v.error.text}`, 'see pgcm status, or add --force'],
   'pool-change-locks-out': (v: { clients: Names; count: number }) => [`${v.count} client(s) are connected without TLS, and could not connect again: ${some(v.clients, 5)}`,
     'give them sslmode=require first, or add --force'],

@@ -87,7 +87,7 @@ const status = await runProgram('bench', async (signal) => {
     return report.failures.length === 0 ? 0 : 1;
   }
   if (bench === 'pooler') {
-    const seconds = wholeNumber('seconds', values.seconds ?? '4', 1);
+    const seconds = wholeNumber('seconds', values.seconds ?? '3', 1);
     const clients = wholeNumber('clients', values.clients ?? '8', 1);
     const sessions = wholeNumber('sessions', values.sessions ?? '1000', 1);
     const parts = someOf('only', values.only, poolerParts);

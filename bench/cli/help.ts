@@ -179,7 +179,7 @@ Options of \`commands\`
 
 Options of \`pooler\`
   --runs N            number of runs for each workload and each way to connect (3)
-  --seconds SECONDS   length of one run (4)
+  --seconds SECONDS   length of one run, after a first second that does not count (3)
   --clients N         number of pgbench's connections (8)
   --sessions N        number of sessions with which the relay's memory is measured (1000)
   --only PART,...     measure only these: throughput, saturation, memory

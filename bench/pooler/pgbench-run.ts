@@ -26,7 +26,7 @@ export async function output(
   input = '',
 ): Promise<string> {
   const { status, stdout, stderr } = await playground.exec(host, argv, { input, timeoutMs: 600_000 });
-  if (status === 0) return stdout;
+  if (status === 0) return stdout + stderr;
   throw new Error(`${host}: '${argv.join(' ')}' exited with status ${status}:\n${stdout}${stderr}`);
 }
 
@@ -54,7 +54,7 @@ export async function measurePgbench(
       cpuMicroseconds(playground, primary, 'system.slice'),
     ]);
   const before = await cpuTimes();
-  const size = [`--client=${clients}`, `--time=${seconds}`];
+  const size = [`--client=${clients}`, `--time=${seconds + 1}`, '--progress=1'];
   const { transactions, tps } = readPgbench(
     await pgbench(playground, way, ['--no-vacuum', ...size, ...flags], input),
   );

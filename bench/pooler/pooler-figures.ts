@@ -74,10 +74,16 @@ export function compareBuilds(own: readonly PoolerFigures[], other: readonly Poo
     });
 }
 
-/** Reads the summary that pgbench prints at its end. */
+/**
+ * Reads pgbench's summary, and its progress for each second. The rate leaves the first second out: the relay ends a
+ * login with the client's first statement, so pgbench cannot subtract that time.
+ */
 export function readPgbench(output: string): { readonly transactions: number; readonly tps: number } {
   const transactions = Number(/^number of transactions actually processed: (\d+)/m.exec(output)?.[1]);
-  const tps = Number(/^tps = ([\d.]+)/m.exec(output)?.[1]);
+  const rates = [...output.matchAll(/^progress: [\d.]+ s, ([\d.]+) tps/gm)]
+    .slice(1)
+    .map(([, rate]) => Number(rate));
+  const tps = rates.reduce((sum, rate) => sum + rate, 0) / rates.length;
   if (transactions > 0 && tps > 0) return { transactions, tps };
   throw new Error(`pgbench reported no transactions:\n${output}`);
 }

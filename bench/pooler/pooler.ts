@@ -111,9 +111,6 @@ async function measureThroughput(
   await sql(playground, primary, 'checkpoint');
   const measured: PoolerRun[] = [];
   for (const [workload, flags] of Object.entries(workloads)) {
-    // These runs fill the caches, open the pooled connections, and let Node.js compile the relay.
-    for (const way of [sessionWay, pooled])
-      await measurePgbench(playground, way, primary, { flags, clients, seconds: 1 });
     for (const round of runNumbers(runs)) {
       // The order changes in each round, so that no way always comes first.
       const first = round % ways.length;

@@ -48,10 +48,13 @@ describe("the figures of the pooler's benchmark", () => {
     ]);
   });
 
-  it("come from pgbench's summary, which must have transactions", () => {
-    const summary = (count: number): string =>
-      `number of transactions actually processed: ${count}\ntps = ${count / 4} (without initial connection time)\n`;
-    assert.deepEqual(readPgbench(summary(10)), { transactions: 10, tps: 2.5 });
-    assert.throws(() => readPgbench(summary(0)), /no transactions/);
+  it("come from pgbench's seconds after the first, which must have transactions", () => {
+    const output = (...rates: readonly number[]): string =>
+      `number of transactions actually processed: ${rates.reduce((sum, rate) => sum + rate)}\n` +
+      rates
+        .map((rate, at) => `progress: ${at + 1}.0 s, ${rate}.0 tps, lat 1.000 ms stddev 0.100, 0 failed\n`)
+        .join('');
+    assert.deepEqual(readPgbench(output(1, 4, 5)), { transactions: 10, tps: 4.5 });
+    assert.throws(() => readPgbench(output(3, 0)), /no transactions/);
   });
 });

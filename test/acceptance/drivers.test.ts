@@ -1,11 +1,10 @@
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { bootReadmeHosts, createCluster } from '../../playground/hosts/installed.js';
 import { chooseRelease } from '../../playground/release.js';
-import { packageFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
+import { commandsOf } from '../support/manual.js';
 import {
   between,
   busyDatabase,
@@ -214,11 +213,9 @@ describe(`real drivers, on Debian ${release}`, () => {
   });
 
   it('after a new column, the command in docs/connect.md lets them continue without an error', async () => {
-    const documented = /^ {4}(PGPASSWORD=.*\n.*server_lifetime.*)$/m.exec(
-      readFileSync(packageFile('docs/connect.md'), 'utf8'),
-    )?.[1];
+    const [renew = ''] = commandsOf('docs/connect.md', 'After a migration', { shop: 'app' });
     await hosts.check('app1', `psql -Xc 'alter table written add note text' ${url('session')}`);
-    await hosts.check('app1', documented ?? assert.fail('docs/connect.md has no such command'));
+    await hosts.check('pg01', renew, patient);
     await checkErrors(0);
   });
 

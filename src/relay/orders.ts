@@ -24,7 +24,7 @@ export interface RelayOrders {
   readonly leavesSlots?: boolean;
   /** These replace `servers` for single databases. */
   readonly detours?: readonly LaneDetour[];
-  /** What PgBouncer sends on a pooled connection after each transaction. */
+  /** What PgBouncer sends on a pooled connection after each transaction, and on a session's after its client. */
   readonly reset?: string;
   /** The entries of PgBouncer's list of users, as bytes. */
   readonly secrets: ReadonlyMap<string, string>;

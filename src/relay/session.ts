@@ -34,6 +34,9 @@ export interface SessionHome extends LoginHome {
 const obstacleOf = (error: unknown): CarryObstacle =>
   error instanceof CarryObstacle ? error : new CarryObstacle('unreadable', describeError(error));
 
+const isQuery = (chunk: Buffer, sql: string | undefined): boolean =>
+  sql !== undefined && chunk.length === sql.length + 6 && chunk.equals(wire.frame('Q', sql));
+
 /**
  * One connection of PgBouncer, and its backend. Bytes pass through as they come. The relay holds the session only while
  * it is idle outside of a transaction, so a client's message goes to exactly one backend, once.
@@ -231,6 +234,11 @@ export class RelaySession implements BackendOwner, OpeningOwner, wire.FrameReade
 
   #send(chunk: Buffer): void {
     if (this.#isClosed) return;
+    // PgBouncer wants to keep the connection for another client, as after SET server_lifetime on its console.
+    if (isQuery(chunk, this.#home.orders.reset) && this.#framer.isBetweenMessages) {
+      this.close();
+      return;
+    }
     this.#reading = undefined;
     try {
       this.#framer.push(chunk);

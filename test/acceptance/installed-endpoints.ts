@@ -72,3 +72,9 @@ export async function restartPooled(hosts: Hosts, host: ReadmeHost): Promise<voi
   const serving = await hosts.check(host, 'cat /run/postgresql/pgbouncer.pid');
   assert.equal((await bouncerPids(hosts, host))[0], serving.trim());
 }
+
+/** Chooses transaction pooling for all databases, or goes back to the default. Connected clients can be closed. */
+export async function setPooling(hosts: Hosts, isOn: boolean): Promise<void> {
+  const change = isOn ? 'set pool-mode=transaction --force' : 'unset pool-mode';
+  await hosts.check('pg01', `pgcm config ${change}`, { timeoutMs: 120_000 });
+}

@@ -7,8 +7,10 @@ import { eventually } from '../support/eventually.js';
 import { commandsOf } from '../support/manual.js';
 import { withCrowd } from './awkward-crowd.js';
 import { databaseHosts, sql, switchOver, targetOf, untilWell, Writers } from './installed-cluster.js';
+import { setPooling } from './installed-endpoints.js';
 import { Readers } from './readers.js';
 import { bootInstalledHosts } from './readme-disks.js';
+import { besideSessions } from './steps/sessions.js';
 
 const [OLD, NEW] = ['15', '17'];
 const DATA = `/var/lib/postgresql/${OLD}/main`;
@@ -33,6 +35,8 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
     const { signal } = new AbortController();
     await addPostgresql(hosts, NEW, { environment: process.env, log: () => undefined, signal });
     await untilWell(hosts, 'app1');
+    // The awkward crowd needs pools.
+    await setPooling(hosts, true);
     writers = await Writers.start(hosts, ['app1']);
     readers = new Readers(hosts);
   });
@@ -103,7 +107,7 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
 
   it('the upgrade goes on if the command is killed while clients wait', async () => {
     await untilWell(hosts, 'pg01');
-    await withCrowd(hosts, upgradeAndKillCommand);
+    await withCrowd(hosts, () => besideSessions(hosts, 'new', upgradeAndKillCommand, [6433]));
     assert.equal(await sql(hosts, 'app1', `select current_setting('server_version_num')::int / 10000`), NEW);
   });
 

@@ -67,6 +67,23 @@ async function switchOver(...waiting: readonly Client[]): Promise<readonly unkno
 }
 
 describe('a host whose clients get sessions', () => {
+  it('gives each client a new backend, also after SET server_lifetime on the console', async () => {
+    await start('session');
+    for (const endpoint of ['pooled', 'session', 'read-only'] as const) {
+      const control = await host.connect(endpoint, { user: 'pgbouncer', database: 'pgbouncer' });
+      await control.query('SET server_lifetime = 60');
+      const pids = new Set<unknown>();
+      for (const jit of ['off', 'on', 'off']) {
+        const one = await host.connect(endpoint, { options: `-c jit=${jit}` });
+        await one.query('DISCARD ALL');
+        assert.equal(await valueOf(one, "current_setting('jit')"), jit);
+        pids.add(await valueOf(one, 'pg_backend_pid()'));
+        await one.end();
+      }
+      assert.equal(pids.size, 3);
+    }
+  });
+
   it('sees no obstacle to a pause in a database whose clients have left', async () => {
     await start('session');
     await (await client({ database: 'shop' })).end();

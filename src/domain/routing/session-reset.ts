@@ -79,3 +79,5 @@ export function sessionReset(poolsPrepared: boolean, readOnly?: string): string 
         ];
   return [`SET ${FAIL_CLOSED}`, ...statements].join(';');
 }
+
+export const isOwnReset = (query: string): boolean => query.startsWith('SET exit_on_error=1;');

@@ -1,4 +1,4 @@
-/** Thousands of idle clients on the application host. */
+/** Thousands of idle clients on the application host, with transaction pooling. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,7 +8,7 @@ import type { Hosts } from '../../../playground/hosts/hosts.js';
 import { readmeHosts } from '../../../playground/hosts/installed.js';
 import type { CrowdAnswer } from '../crowd-main.js';
 import { primaryOf, untilWell } from '../installed-cluster.js';
-import { checkEndpoints } from '../installed-endpoints.js';
+import { checkEndpoints, setPooling } from '../installed-endpoints.js';
 
 const node = '/usr/lib/pgcm/bin/node';
 
@@ -45,6 +45,7 @@ async function connectUnlessConnected(hosts: Hosts): Promise<void> {
   const { open, errors } = await crowd(hosts, 'grow 6432 0');
   assert.deepEqual(errors, {});
   if (open > 0) return;
+  await setPooling(hosts, true);
   assert.deepEqual(await crowd(hosts, 'grow 6432 5000'), { open: 5_000, errors: {}, servers: {} });
 }
 
@@ -91,4 +92,5 @@ export async function exceedLimit(hosts: Hosts): Promise<void> {
   assert.deepEqual([after.open, after.errors, Object.values(after.servers)], [open, {}, [open]]);
   assert.notDeepEqual(Object.keys(after.servers), Object.keys(before.servers));
   await crowd(hosts, 'end');
+  await setPooling(hosts, false);
 }

@@ -6,6 +6,7 @@ import type { ReadmeHost } from '../../../playground/hosts/installed.js';
 import { eventually } from '../../support/eventually.js';
 import { withCrowd } from '../awkward-crowd.js';
 import { databaseHosts, primaryOf, sql, targetOf, untilWell } from '../installed-cluster.js';
+import { setPooling } from '../installed-endpoints.js';
 import { whileWriting } from '../journey.js';
 import { undisturbed } from './undisturbed.js';
 
@@ -41,6 +42,7 @@ export async function checkRules(hosts: Hosts): Promise<void> {
 }
 
 export async function restartAll(hosts: Hosts, t: TestContext): Promise<void> {
+  await setPooling(hosts, true);
   await undisturbed(hosts, async () => {
     await withCrowd(hosts, async () => {
       t.diagnostic(await pgcm(hosts, 'config set max_connections=90 --restart'));
@@ -49,6 +51,7 @@ export async function restartAll(hosts: Hosts, t: TestContext): Promise<void> {
     await pgcm(hosts, 'reload');
     assert.doesNotMatch((await hosts.run('pg01', 'pgcm status')).stdout, /pending-restart/);
   });
+  await setPooling(hosts, false);
 }
 
 export async function upgradeMinorVersion(hosts: Hosts): Promise<void> {

@@ -34,14 +34,15 @@ async function open(hosts: Hosts, port: number, statements: string): Promise<Ses
  * Runs `work` beside a session with state on each port, and fails unless these still have all of it.
  * @param backends whether they must have the same backends afterwards
  */
-async function besideSessions(
+export async function besideSessions(
   hosts: Hosts,
   backends: 'same' | 'new',
   work: () => Promise<unknown>,
+  ports: readonly number[] = PORTS,
 ): Promise<void> {
   using stack = new DisposableStack();
   const sessions = [];
-  for (const port of PORTS) {
+  for (const port of ports) {
     const session = stack.use(await open(hosts, port, STATE));
     sessions.push({ port, session, backend: await session.query(BACKEND) });
   }

@@ -3,6 +3,7 @@ import type { Detour } from '../../../domain/operations/import.js';
 import { poolRulesOf, sessionLimit } from '../../../domain/operations/spec-pools.js';
 import type { LaneDetour, LaneRoute, LaneServer } from '../../../domain/relay/lanes.js';
 import { POOLED_OFFSET } from '../../../domain/relay/lanes.js';
+import { isOwnReset } from '../../../domain/routing/session-reset.js';
 import { unlessThrown } from '../../../util/outcomes.js';
 import { settingsOf, withEntries, withSettings, type Parameter } from '../endpoints/derive.js';
 import { isLongList, relayedEntry, relayedSettings, trackedByRelay } from '../endpoints/relayed-settings.js';
@@ -107,11 +108,15 @@ export function laneText(direct: string, situation: LaneSituation): LaneText {
   });
 
   const bouncer = { settings, isRecent, isAllRelayed: canRelayAll, running };
+  const usual = settings['server_reset_query'] ?? 'DISCARD ALL';
+  // The relay ends a session at its reset, so that must differ from what a client sends.
+  const reset = givesSessions && isUsable && !isOwnReset(usual) ? `/*released*/${usual}` : usual;
   // A session of PgBouncer's own ends with its client too.
   const ofSessions = {
     max_user_connections: 0,
     server_lifetime: 0,
     ...(isUsable && relayedSettings(bouncer)),
+    ...(reset !== usual && { server_reset_query: reset }),
   };
   const text = givesSessions ? withSettings(lines, ofSessions, 'For sessions.') : lines;
   const included = iniItems(direct).find((item) => item.kind === 'include');
@@ -125,7 +130,7 @@ export function laneText(direct: string, situation: LaneSituation): LaneText {
     needsShortList: !canRelayAll,
     route: {
       servers,
-      reset: settings['server_reset_query'] ?? 'DISCARD ALL',
+      reset,
       detours: [...ways.values()].filter((way) => typeof way === 'object'),
       settings: { ...settings, ...(included && { '%include': included.path }) },
       tracked: trackedByRelay(bouncer),

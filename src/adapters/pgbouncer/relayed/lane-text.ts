@@ -110,13 +110,13 @@ export function laneText(direct: string, situation: LaneSituation): LaneText {
   const bouncer = { settings, isRecent, isAllRelayed: canRelayAll, running };
   const usual = settings['server_reset_query'] ?? 'DISCARD ALL';
   // The relay ends a session at its reset, so that must differ from what a client sends.
-  const reset = givesSessions && isUsable && !isOwnReset(usual) ? `/*released*/${usual}` : usual;
+  const reset = givesSessions && !isOwnReset(usual) ? `/*released*/${usual}` : usual;
   // A session of PgBouncer's own ends with its client too.
   const ofSessions = {
     max_user_connections: 0,
     server_lifetime: 0,
     ...(isUsable && relayedSettings(bouncer)),
-    ...(reset !== usual && { server_reset_query: reset }),
+    ...(isUsable && reset !== usual && { server_reset_query: reset }),
   };
   const text = givesSessions ? withSettings(lines, ofSessions, 'For sessions.') : lines;
   const included = iniItems(direct).find((item) => item.kind === 'include');

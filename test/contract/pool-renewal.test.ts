@@ -139,6 +139,19 @@ for (const version of ['new', 'old'] as const) {
       }
     });
 
+    it('knows the unused pool of a role whose login was once found closed', async (t) => {
+      await host.startProxy();
+      await answers('1');
+      const { renewer, waker } = host.pooled.bouncer;
+      t.mock.method(waker, 'isClosed', () => true);
+      const users = async (which?: 'dead-too'): Promise<readonly string[]> =>
+        (await renewer.known(signal, which)).map(({ user }) => user);
+      await host.stopProxy();
+      await admin.query(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'visitor'`);
+      await eventually(async () => (await users()).length === 0);
+      assert.deepEqual(await users('dead-too'), ['visitor']);
+    });
+
     it('fails no statement of busy, idle and passing clients in many renewals', async () => {
       // A host has one renewer. A second one would let the pools grow in the middle of a renewal.
       host.logins = undefined;

@@ -211,6 +211,10 @@ describe('the probe of the primary', () => {
       { kind: 'writes' },
     ]);
     assert.equal(relay.connections, 1);
+    // One slow moment stops no other statement, and this one only briefly.
+    assert.deepEqual(await probe.borrow(address, 'SELECT 2 AS two', soon()), [{ two: 2 }]);
+    await admin.query('END');
+    await eventually(async () => (await borrow()) !== undefined, { limit: 10_000 });
   });
 
   it('the kept sessions of both daemons let a smart shutdown end, whoever runs the server', async () => {

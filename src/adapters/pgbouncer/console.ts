@@ -3,6 +3,7 @@ import type {
   BouncerDatabase,
   BouncerPool,
   PauseScope,
+  PoolChoice,
   PoolMode,
 } from '../../domain/routing/bouncer.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
@@ -62,10 +63,10 @@ export class PgBouncer implements Bouncer {
     return rows.map((row) => this.#database(row)).filter(({ name }) => name !== this.#options.database);
   }
 
-  async pools(signal: AbortSignal, which?: 'all'): Promise<readonly BouncerPool[]> {
+  async pools(signal: AbortSignal, which?: PoolChoice): Promise<readonly BouncerPool[]> {
     const rows = await (which === 'all'
       ? this.#living.read(signal)
-      : this.#console.ask('SHOW POOLS', signal, 'unused'));
+      : this.#console.ask('SHOW POOLS', signal, which === undefined ? 'unused' : undefined));
     return rows.map((row) => this.#pool(row)).filter(({ database }) => database !== this.#options.database);
   }
 

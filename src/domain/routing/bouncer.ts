@@ -30,6 +30,9 @@ export interface BouncerDatabase {
 }
 
 /** One row of SHOW POOLS: the clients of one user on one database. */
+/** `all` adds the unused pools, except those whose login was found closed. `dead-too` adds these as well. */
+export type PoolChoice = 'all' | 'dead-too';
+
 export interface BouncerPool {
   readonly database: string;
   readonly user: string;
@@ -70,7 +73,7 @@ export interface Bouncer {
   databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]>;
 
   /** A pool without any client or connection may be missing. With `all`, it is missing only if its login was found closed. */
-  pools(signal: AbortSignal, which?: 'all'): Promise<readonly BouncerPool[]>;
+  pools(signal: AbortSignal, which?: PoolChoice): Promise<readonly BouncerPool[]>;
 
   /**
    * Stops the pools from growing, and waits briefly for the logins to PostgreSQL that a PAUSE would interrupt: see

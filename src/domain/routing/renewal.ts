@@ -13,7 +13,8 @@ export interface KnownPool {
 
 /** Makes one PgBouncer forget what PostgreSQL has told its pools. The methods throw like those of `Bouncer`. */
 export interface PoolRenewer {
-  known(signal: AbortSignal): Promise<readonly KnownPool[]>;
+  /** @param which `dead-too` adds the pools whose login was once found closed. That role may be back, and have used them. */
+  known(signal: AbortSignal, which?: 'dead-too'): Promise<readonly KnownPool[]>;
   /** The pools whose shared backends keep prepared statements for their clients. */
   preparing(signal: AbortSignal): Promise<readonly KnownPool[]>;
   /**

@@ -96,7 +96,7 @@ export class PoolRenewal implements Chore {
     signal: AbortSignal,
   ): Promise<void> {
     const before = debts.marks;
-    for (const pool of before === marks ? [] : await renewer.known(signal)) {
+    for (const pool of before === marks ? [] : await renewer.known(signal, 'dead-too')) {
       if (before !== undefined && !isOutdated(pool, before, marks)) continue;
       debts.due.add(pool.name);
       if (bouncer === this.#options.readers) debts.again.set(pool.name, monotonic() + STANDBY_DELAY);

@@ -47,8 +47,8 @@ export class PgBouncerRenewer implements PoolRenewer {
     this.#console = console;
   }
 
-  async known(signal: AbortSignal): Promise<readonly KnownPool[]> {
-    const pools = await this.#bouncer.pools(signal, 'all');
+  async known(signal: AbortSignal, which?: 'dead-too'): Promise<readonly KnownPool[]> {
+    const pools = await this.#bouncer.pools(signal, which ?? 'all');
     const rows = pools.length === 0 ? [] : await this.#console.ask('SHOW DATABASES', signal);
     const databases = new Map(rows.map(({ name, database }) => [name, String(database)]));
     return pools.map(({ database: name, user, poolMode }) => ({

@@ -1,5 +1,5 @@
 import { PgcmError } from '../../../domain/errors.js';
-import type { BouncerPool, PauseScope } from '../../../domain/routing/bouncer.js';
+import type { BouncerPool, PauseScope, PoolChoice } from '../../../domain/routing/bouncer.js';
 import type { ServerConnection, ServerConnections } from '../../../domain/routing/endpoints.js';
 import { asText, type RelayLane } from '../../../domain/relay/lanes.js';
 import type { Milliseconds } from '../../../domain/time.js';
@@ -52,7 +52,7 @@ export class RelayedPgBouncer extends PgBouncer {
     return this.#file?.written?.needsRelay === false ? undefined : this.#file?.lane;
   }
 
-  override async pools(signal: AbortSignal, which?: 'all'): Promise<readonly BouncerPool[]> {
+  override async pools(signal: AbortSignal, which?: PoolChoice): Promise<readonly BouncerPool[]> {
     const pools = (await super.pools(signal, which)).map((pool) =>
       this.#relays(pool.database) ? { ...pool, isRelayed: true } : pool,
     );

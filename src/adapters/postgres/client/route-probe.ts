@@ -27,15 +27,16 @@ const KEPT_SHARE = 0.3;
 
 const BORROWED_LIMIT: Milliseconds = 150;
 
-/** PostgreSQL logs each statement that fails. */
-const PAUSE_AFTER_FAILURE: Milliseconds = 60_000;
+/** PostgreSQL logs each statement that fails, so the pause doubles with each failure in a row. */
+const PAUSE_AFTER_FAILURE = { min: 500, max: 60_000 } as const;
 
 /** Connects to the server that etcd lists as the primary, and asks whether it accepts writes. */
 export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
   readonly #options: PostgresRouteProbeOptions;
   readonly #shutdown = new ShutdownCheck(() => this.close());
   #kept: ProbeSession | undefined;
-  #lendsFrom: Milliseconds = 0;
+  /** The borrowed statements that have last failed. */
+  readonly #failed = new Map<string, { readonly pause: Milliseconds; readonly until: Milliseconds }>();
   #onEnd: (address: Address) => void = () => undefined;
 
   constructor(options: PostgresRouteProbeOptions) {
@@ -77,10 +78,17 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
    */
   async borrow(address: Address, sql: string, signal: AbortSignal): Promise<readonly Row[] | undefined> {
     const kept = this.#kept;
-    if (kept?.isOpen !== true || kept.address !== address || monotonic() < this.#lendsFrom) return undefined;
+    const failed = this.#failed.get(sql);
+    if (kept?.isOpen !== true || kept.address !== address || monotonic() < (failed?.until ?? 0))
+      return undefined;
+    this.#failed.delete(sql);
     const limited = `SET LOCAL statement_timeout = ${BORROWED_LIMIT}; ${sql}`;
     return runWithDeadline(this.#what(address), TIMEOUT, signal, () => kept.query(limited)).catch(() => {
-      this.#lendsFrom = monotonic() + PAUSE_AFTER_FAILURE;
+      const pause = Math.min(
+        failed === undefined ? PAUSE_AFTER_FAILURE.min : 2 * failed.pause,
+        PAUSE_AFTER_FAILURE.max,
+      );
+      this.#failed.set(sql, { pause, until: monotonic() + pause });
       return undefined;
     });
   }

@@ -170,13 +170,22 @@ describe(`real drivers, on Debian ${release}`, () => {
       const busyProducer = { ...producer, isBusy: true };
       await startQueue(queue, busyProducer);
       try {
-        await switchOver(hosts, 'pg01');
+        // Its LISTEN is a problem for pgcm status, but no obstacle to a switchover.
+        const isNamed = async (): Promise<boolean> =>
+          (await hosts.run('pg01', 'pgcm status --json')).stdout.includes('"needs-session"');
+        await eventually(isNamed, { limit: 60_000, every: 500 });
+        await hosts.check('pg01', 'pgcm failover', patient);
         await checkJobs(queue, busyProducer);
         const left = (): Promise<string> =>
           ask(busyDatabase('pooled'), 'select count(*) from graphile_worker.jobs');
         await eventually(async () => (await left()) === '0', { limit: 60_000, every: 500 });
       } finally {
         await stopPrograms(hosts, [queue]);
+        await hosts.check(
+          'pg01',
+          `pgcm config set database.${busyDatabase('pooled')}.pool-mode=session`,
+          patient,
+        );
       }
     });
   });

@@ -75,7 +75,13 @@ it('the slices protect as much memory as the services in them', () => {
     Number(/^MemoryMin=(\d+)M$/m.exec(readFileSync(packageFile('systemd', file), 'utf8'))?.[1]);
   // The session endpoint, and the read-only one.
   const endpoints = 2 * megabytes('pgcm-pgbouncer@.service');
-  const all = ['pgcm-supervise.service', 'pgcm-proxy.service', 'pgcm-etcd.service', 'pgbouncer.conf']
+  const all = [
+    'pgcm-supervise.service',
+    'pgcm-proxy.service',
+    'pgcm-etcd.service',
+    'pgcm-relay.service',
+    'pgbouncer.conf',
+  ]
     .map(megabytes)
     .reduce((sum, one) => sum + one, endpoints);
   const generator = readFileSync(packageFile('package', 'memory-generator'), 'utf8');

@@ -65,7 +65,7 @@ export const proxiesGroup = {
       means: 'An endpoint has all the sessions that it may have.',
       risk: 'It refuses further clients, such as migrations and job queues.',
       cure: 'Close sessions that nobody needs, raise `host-sessions`, or pool a database.',
-      see: ['troubleshooting.md#the-session-endpoint-is-full'],
+      see: ['troubleshooting.md#too-many-sessions'],
     },
     'pool-full': {
       means: 'Clients keep waiting for a pool, although PostgreSQL has free connections.',

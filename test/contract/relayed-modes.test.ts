@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { after, afterEach, before, describe, it } from 'node:test';
 import type { Client, ClientConfig } from 'pg';
 import { inspectBouncer } from '../../src/adapters/pgbouncer/pausing/inspect-bouncer.js';
+import type { ProxyState } from '../../src/domain/cluster/switchover.js';
 import { poolsMark } from '../../src/domain/operations/spec-pools.js';
 import type { Values } from '../../src/domain/operations/spec.js';
 import { sessionReset } from '../../src/domain/routing/session-reset.js';
@@ -92,6 +93,13 @@ describe('a host whose clients get sessions', () => {
     await eventually(async () => !(await bouncer.databases(signal)).some(({ name }) => name === 'shop'));
     const { inspection } = await inspectBouncer(bouncer, () => 'all', 5_000, signal);
     assert.deepEqual([inspection.error, inspection.sessionPooled], ['', []]);
+
+    // A new proxy inspects PgBouncer before it has written the file.
+    await host.stopProxy();
+    host.state = undefined;
+    await host.startProxy();
+    await eventually(() => host.state?.bouncers.length === 1);
+    assert.deepEqual((host.state as ProxyState | undefined)?.bouncers[0]?.sessionPooled, []);
   });
 
   it('gives more sessions than a pool has connections, with the settings of their strings, and carries them', async () => {

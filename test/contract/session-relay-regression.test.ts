@@ -84,8 +84,15 @@ async function runGroup(line: string, isMoving: boolean): Promise<ReadonlyMap<st
 
 const moved = new Map<number, { readonly file: string; readonly moves: number }>();
 
+/** The reason for each session that the relay has closed. Its own list begins anew with each pause. */
+const closings = new Map<number, string>();
+function noteClosings(): void {
+  for (const { id, obstacle } of site.relay.report().closed) closings.set(id, obstacle?.reason ?? '');
+}
+
 /** It closes what it cannot carry. It is given up only if a transaction outlasts the pause, as a real one is. */
 async function switchOver(): Promise<void> {
+  noteClosings();
   site.order({ pauseFor: 60_000 });
   const isSettled = await site.relay.settled(AbortSignal.timeout(2_000));
   site.order({ pauseFor: undefined, ...(isSettled && { servers: [site.other] }) });
@@ -119,9 +126,9 @@ async function saveCluster(): Promise<() => Promise<void>> {
   };
 }
 
-/** PgBouncer says `invalid server parameter` if the connection ends while it sets the client's parameters. */
+/** PgBouncer words the end by what it was doing: reading, writing, or setting the client's parameters. */
 const FAREWELL =
-  /^(?:FATAL: +(?:57P01|08P01|.*pgcm cannot carry|server conn crashed|invalid server parameter)|server closed the connection|\tThis probably means|\tbefore or while|no connection to the server|invalid socket|connection to server was lost).*\n/gm;
+  /^(?:FATAL: +(?:57P01|08P01|.*pgcm cannot carry|server conn crashed|server connection closed|invalid server parameter)|server closed the connection|\tThis probably means|\tbefore or while|no connection to the server|invalid socket|connection to server was lost).*\n/gm;
 
 /** Whether a file's output is one of those that PostgreSQL expects, up to the end of its connection. */
 function endsClosed(file: string): boolean {
@@ -146,20 +153,21 @@ it(
     const [closed, wrong] = [new Set<string>(), [] as string[]];
     for (const line of lines) {
       const restore = await saveCluster();
+      const earlier = { files: closed.size, sessions: closings.size };
       for (const [file, diff] of await runGroup(line, true)) {
         if (endsClosed(file)) closed.add(file);
         else wrong.push(`${file}, with moves:\n${diff.slice(0, 2_000)}\n…\n${diff.slice(-1_000)}`);
       }
+      noteClosings();
+      if (closed.size - earlier.files > closings.size - earlier.sessions)
+        wrong.push(`${line}: a connection has ended that the relay has not closed`);
       await restore();
       for (const [file, diff] of await runGroup(line, false)) wrong.push(`${file}:\n${diff.slice(0, 3_000)}`);
     }
     const files = lines.flatMap((line) => line.split(' ').slice(1));
     const passed = new Set(moved.values().map(({ file }) => file)).difference(closed);
     const moves = moved.values().reduce((sum, one) => sum + one.moves, 0);
-    const reasons = Map.groupBy(
-      site.relay.report().closed,
-      ({ obstacle }) => `${obstacle?.reason} ${obstacle?.detail}`,
-    );
+    const reasons = Map.groupBy(closings.values(), (reason) => reason);
     t.diagnostic(
       `${files.length} files, ${moves} moves; ${passed.size} passed after a move, ${closed.size} were closed`,
     );

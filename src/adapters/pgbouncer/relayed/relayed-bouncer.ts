@@ -53,8 +53,10 @@ export class RelayedPgBouncer extends PgBouncer {
   }
 
   override async pools(signal: AbortSignal, which?: PoolChoice): Promise<readonly BouncerPool[]> {
+    // SHOW DATABASES omits an idle database of the line `*`. Until the first file is written, its pool is no obstacle.
+    const isUnwritten = this.#file !== undefined && this.#file.written === undefined;
     const pools = (await super.pools(signal, which)).map((pool) =>
-      this.#relays(pool.database) ? { ...pool, isRelayed: true } : pool,
+      isUnwritten || this.#relays(pool.database) ? { ...pool, isRelayed: true } : pool,
     );
     if (this.lane === undefined || !this.#mayHaveQueues) return pools;
     const queues = await this.lane.queues(signal);

@@ -40,6 +40,8 @@ interface Sweep {
   readonly version?: PgBouncerVersion;
   readonly delaysPackets?: boolean;
   readonly usesUnixSocket?: boolean;
+  /** Renews the pools in place of each pause. */
+  readonly renews?: boolean;
 }
 
 describe(`awkward clients (seed ${seed}), in pauses that move them to another server`, () => {
@@ -72,7 +74,7 @@ describe(`awkward clients (seed ${seed}), in pauses that move them to another se
   /** @returns the errors that the pauses have added */
   async function sweep(
     t: TestContext,
-    { rounds, version = 'new', delaysPackets = true, usesUnixSocket = false }: Sweep,
+    { rounds, version = 'new', delaysPackets = true, usesUnixSocket = false, renews = false }: Sweep,
   ): Promise<readonly string[]> {
     const settings = `${SETTINGS}\nserver_reset_query_always = 1\nserver_reset_query = ${sessionReset(version === 'new')}`;
     const pooler = await startPgBouncer({ version, databases: databasesOn(serverOf(0)), settings });
@@ -102,7 +104,13 @@ describe(`awkward clients (seed ${seed}), in pauses that move them to another se
       assert.match(pooler.log(), /too many connections for role/);
 
       const random = new Random(seed);
-      for (let round = 1; round <= rounds; round++) {
+      for (let done = 0; renews && done < rounds; await delay(random.between(300, 1_100))) {
+        // A new proxy renews the pools before it knows the roles' limits.
+        if (done >= rounds / 2) await noteLoginRules(bouncer, serverOf(0));
+        if ((await bouncer.renewer.renew(['app', 'crowd_small', 'crowd_shared'], never)).includes('app'))
+          done += 1;
+      }
+      for (let round = 1; !renews && round <= rounds; round++) {
         scope = round % 3 === 0 ? ['app', 'crowd_small', 'crowd_shared'] : 'all';
         await noteLoginRules(bouncer, serverOf(round - 1));
         if (round % 2 === 0) {
@@ -144,6 +152,9 @@ describe(`awkward clients (seed ${seed}), in pauses that move them to another se
   }
 
   it('get no error', async (t) => assert.deepEqual(await sweep(t, { rounds: pauses }), []));
+
+  it('get no error when their pools are renewed', async (t) =>
+    assert.deepEqual(await sweep(t, { rounds: pauses, renews: true }), []));
 
   it('get no error from the old PgBouncer', async (t) =>
     assert.deepEqual(await sweep(t, { rounds: fewPauses, version: 'old' }), []));

@@ -54,7 +54,7 @@ export class PgBouncer implements Bouncer {
     this.name = socketPath(options);
     this.connections = new PgBouncerConnections(this.#console, options.database, options.timeout);
     this.poolReader = new PgBouncerPools(this.#console, this.overrides, this.#living, options.database);
-    this.renewer = new PgBouncerRenewer(this, this.#console);
+    this.renewer = new PgBouncerRenewer(this, this.#console, this.#pausing);
   }
 
   async databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]> {

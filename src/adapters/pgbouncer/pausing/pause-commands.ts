@@ -204,6 +204,21 @@ export class PauseCommands {
     return resuming;
   }
 
+  /** Runs `empty`, which closes the connections of these pools, with the protection of a RESUME. */
+  emptying(pools: readonly ConsoleRow[], empty: () => Promise<void>, signal: AbortSignal): Promise<void> {
+    const emptying = this.#resuming.then(() => {
+      if (this.#gate === undefined || this.isPaused || pools.length === 0) return empty();
+      this.#bouncer.waker.noteEmptied(pools.map(poolOf));
+      return this.#gate.around(
+        pools.map(({ database }) => String(database)),
+        empty,
+        signal,
+      );
+    });
+    this.#resuming = Promise.allSettled([emptying]).then(() => undefined);
+    return emptying;
+  }
+
   finishResume(signal: AbortSignal): Promise<void> {
     const what = `PgBouncer at ${this.#bouncer.name}: waiting for the logins after a pause`;
     return runWithDeadline(what, FINISH_TIMEOUT, signal, async (on) => {

@@ -52,6 +52,11 @@ export class PoolWaker {
     return this.#ruleOf(pool)?.whyClosed !== undefined;
   }
 
+  /** Whether PostgreSQL may have refused the pool's last login for a CONNECTION LIMIT. */
+  mayBeLimited(pool: ConsoleRow): boolean {
+    return this.#ruleOf(pool)?.isLimited !== false;
+  }
+
   noteEmptied(pools: Iterable<string>, countsFor: Milliseconds = Infinity): void {
     for (const pool of pools) this.#emptied.set(pool, monotonic() + countsFor);
   }

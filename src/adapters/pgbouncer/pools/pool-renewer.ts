@@ -5,14 +5,18 @@ import { sleep } from '../../../util/time/deadline.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { quoted, type ConsoleClient, type ConsoleRow } from '../console-connection.js';
 import { isLogin } from '../pausing/login-wait.js';
-import { noGrowth } from '../pausing/pause-commands.js';
+import { noGrowth, type PauseCommands } from '../pausing/pause-commands.js';
+import { isReady, poolOf, type PoolWaker } from '../pausing/pool-waker.js';
 
 interface Renewable extends Pick<Bouncer, 'pools' | 'overrides' | 'setting'> {
   readonly poolReader: { readonly hasOwnSizes: boolean };
+  readonly waker: Pick<PoolWaker, 'mayBeLimited'>;
 }
 
 const CHECK_INTERVAL: Milliseconds = 2;
 const LONGEST_WAIT: Milliseconds = 250;
+/** A long transaction must not keep a pool small for longer. */
+const LONGEST_REFILL: Milliseconds = 1_000;
 
 /** If a login begins just before the RECONNECT after all, the next one follows at once. */
 const shortRetry = (usual: string): string => String(Math.min(Number(usual), 0.001));
@@ -41,8 +45,14 @@ function mayLogIn({ database, user, clients = 0 }: BouncerPool, servers: readonl
 export class PgBouncerRenewer implements PoolRenewer {
   readonly #bouncer: Renewable;
   readonly #console: Pick<ConsoleClient, 'ask'>;
+  readonly #pausing: Pick<PauseCommands, 'emptying'>;
 
-  constructor(bouncer: Renewable, console: Pick<ConsoleClient, 'ask'>) {
+  constructor(
+    bouncer: Renewable,
+    console: Pick<ConsoleClient, 'ask'>,
+    pausing: Pick<PauseCommands, 'emptying'>,
+  ) {
+    this.#pausing = pausing;
     this.#bouncer = bouncer;
     this.#console = console;
   }
@@ -96,15 +106,44 @@ export class PgBouncerRenewer implements PoolRenewer {
     if ((await nextQuiet(monotonic() + LONGEST_WAIT)) === undefined) return [];
     try {
       await overrides.declare('renewal', { ...noGrowth(poolReader), server_login_retry: shortRetry }, signal);
-      const end = monotonic() + LONGEST_WAIT;
-      for (let name = await nextQuiet(end); name !== undefined; name = await nextQuiet(end)) {
-        await this.#console.ask(canBeNamed(name) ? `RECONNECT ${quoted(name)}` : 'RECONNECT', signal);
-        left.delete(name);
-      }
+      const reconnect = async (): Promise<void> => {
+        const end = monotonic() + LONGEST_WAIT;
+        for (let name = await nextQuiet(end); name !== undefined; name = await nextQuiet(end)) {
+          await this.#console.ask(canBeNamed(name) ? `RECONNECT ${quoted(name)}` : 'RECONNECT', signal);
+          left.delete(name);
+        }
+      };
+      const limited = await this.#limitedPools(names, signal);
+      await this.#pausing.emptying(limited, reconnect, signal);
+      await this.#untilRefilled(limited, signal);
     } finally {
       await overrides.withdraw('renewal', never);
     }
     return names.filter((name) => !left.has(name));
+  }
+
+  /** PgBouncer remembers a login that a CONNECTION LIMIT has refused. Once such a pool is empty, it refuses statements. */
+  async #limitedPools(names: readonly string[], signal: AbortSignal): Promise<readonly ConsoleRow[]> {
+    return (await this.#bouncer.pools(signal))
+      .filter(
+        ({ database, poolMode, servers = 0 }) =>
+          names.includes(database) && poolMode !== 'session' && servers > 0,
+      )
+      .map(({ database, user }) => ({ database, user }))
+      .filter((pool) => this.#bouncer.waker.mayBeLimited(pool));
+  }
+
+  /** Beside its outdated connections, a new one could meet the limit. PgBouncer would then disconnect all who wait. */
+  async #untilRefilled(pools: readonly ConsoleRow[], signal: AbortSignal): Promise<void> {
+    const end = monotonic() + LONGEST_REFILL;
+    for (
+      let left = pools.map(poolOf);
+      left.length > 0 && monotonic() < end;
+      await sleep(CHECK_INTERVAL, signal)
+    ) {
+      const servers = Map.groupBy(await this.#servers(signal), poolOf);
+      left = left.filter((pool) => servers.get(pool)?.some(isReady) === false);
+    }
   }
 
   /** server_fast_close would end each session that RECONNECT marks. After a move, it stays on until it is withdrawn here. */

@@ -64,7 +64,7 @@ export async function benchUpgrade(
   const boot = { name: 'bench-upgrade', isInstalled: true, release: 'trixie', log: print, signal };
   const hosts = playground === undefined ? await bootReadmeHosts(boot) : Hosts.attach(playground);
   try {
-    const log = (line: string): void => print(line.replace(/ --token \S+/, ''));
+    const log = (line: string): void => print(line.replace(/PGCM_TOKEN=\S+ /, ''));
     if (playground === undefined)
       await createOlderCluster(hosts, OLD, { environment: process.env, log, signal });
     const results: Figures[] = [];

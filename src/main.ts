@@ -9,6 +9,13 @@ if (Number.parseInt(process.versions.node, 10) < 26) {
   process.exit(1);
 }
 
+// Every user can read the arguments of a process. A title overwrites them, so this comes before any slow import.
+const words = process.argv.slice(2);
+const shown = words.map((word, at) =>
+  words[at - 1] === '--token' ? '***' : word.replace(/^--token=.*/s, '--token=***'),
+);
+if (shown.some((word, at) => word !== words[at])) process.title = ['pgcm', ...shown].join(' ');
+
 if (process.argv.length === 3 && process.argv[2] === 'relay') {
   const { loadInSmallHeap } = await import('./util/small-heap.js');
   await loadInSmallHeap(() => import(new URL('relay.js', import.meta.url).href), 'for-good');

@@ -45,7 +45,7 @@ export async function benchImport({
       signal,
     });
     try {
-      await createCluster(hosts, (line) => print(line.replace(/ --token \S+/, '')));
+      await createCluster(hosts, (line) => print(line.replace(/PGCM_TOKEN=\S+ /, '')));
       const figures = await measure(new InstalledImport(hosts, print, signal), runs);
       // A later failure must not discard them.
       print(JSON.stringify(figures));

@@ -91,7 +91,7 @@ async function disksOf(options: InstalledOptions): Promise<string> {
     keepsDebiansPgbouncer: false,
   });
   try {
-    await createCluster(hosts, (line) => log(line.replace(/ --token \S+/, '')));
+    await createCluster(hosts, (line) => log(line.replace(/PGCM_TOKEN=\S+ /, '')));
     await untilHealthy(hosts, signal);
     // This takes effect when the saved hosts boot.
     await hosts.check('pg01', `pgcm config set shared_buffers=${sharedBuffers}`);

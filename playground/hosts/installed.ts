@@ -107,16 +107,16 @@ export async function addEmptyHost(hosts: Hosts, name: string): Promise<string> 
   return address;
 }
 
-/** Finds the tokens in the output of `pgcm init`. Release 0.1.0 prints one token for both kinds of host. */
+/** Finds the tokens in the output of `pgcm init`. Release 0.1.0 prints one token for both kinds of host, and up to 0.7.0 it is a flag. */
 export function tokensIn(output: string): Readonly<Record<'database' | 'app', string>> {
-  const joins = [...output.matchAll(/pgcm join .*--token (\S+).*/g)];
+  const joins = [...output.matchAll(/(?:echo (?=\S+ \| pgcm join )|pgcm join .*--token )(\S+).*/g)];
   const isForApp = ([line]: RegExpMatchArray): boolean => / --app\b/.test(line);
   const database = joins.find((join) => !isForApp(join))?.[1];
   if (database === undefined) throw new PlaygroundError(`pgcm init printed no token:\n${output}`);
   return { database, app: joins.find(isForApp)?.[1] ?? database };
 }
 
-/** Creates a cluster on hosts where pgcm is installed, with the same commands as in the README. */
+/** Creates a cluster on hosts where pgcm is installed, as the README does. */
 export async function createCluster(
   hosts: Hosts,
   log: (line: string) => void,
@@ -127,11 +127,12 @@ export async function createCluster(
     return hosts.check(host, command, patient);
   };
   const { database, app } = tokensIn(await run('pg01', init));
-  const join = 'pgcm join pg01 --token';
+  // Unlike the README's /dev/stdin, this also works with the earliest releases.
+  const join = (token: string): string => `PGCM_TOKEN=${token} pgcm join pg01`;
   await Promise.all([
-    run('pg02', `${join} ${database}`),
-    run('pg03', `${join} ${database}`),
-    run('app1', `${join} ${app} --app`),
+    run('pg02', join(database)),
+    run('pg03', join(database)),
+    run('app1', `${join(app)} --app`),
   ]);
   // The hosts joined in parallel, so each host knows only some of the etcd members. The systemd service pgcm-renew
   // updates each host's list of etcd members. Start that service now instead of waiting for its timer.

@@ -56,7 +56,7 @@ describe("a cluster on Debian's etcd gets the one in pgcm's package", () => {
 
   it("a host without Debian's etcd joins", async () => {
     await hosts.check('pg03', `pgcm leave && ${APT} purge etcd-server`, patient);
-    const [, token] = /--token (\S+)/.exec(await hosts.check('pg01', 'pgcm token')) ?? [];
+    const [, token] = /(?:echo|--token) (\S+)/.exec(await hosts.check('pg01', 'pgcm token')) ?? [];
     await hosts.check('pg03', `pgcm join pg01 --token ${token}`, patient);
     await untilWell(hosts, 'pg01');
     assert.deepEqual(await versions(), [debians, debians, packaged]);

@@ -120,8 +120,8 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
   }
 
   function joinCommand(output: string): string {
-    const [printed, host = '', token = ''] =
-      /pgcm move-in (\S+) --token (\S+)/.exec(output) ?? assert.fail(output);
+    const [printed, token = '', host = ''] =
+      /echo (\S+) \| pgcm move-in (\S+) --token-file \S+/.exec(output) ?? assert.fail(output);
     const command = withToken.replace('HOST', host).replace('TOKEN', () => token);
     assert.equal(command, printed);
     return command;

@@ -31,7 +31,8 @@ describe('pgcm recover on installed hosts', () => {
   }
 
   async function addHosts(via: string, names: readonly string[]): Promise<void> {
-    const token = /--token (\S+)/.exec(await hosts.check(on(via), 'pgcm token'))?.[1] ?? '';
+    const printed = await hosts.check(on(via), `pgcm token --hosts ${names.length}`);
+    const token = /^echo (\S+)/.exec(printed)?.[1] ?? '';
     const add = async (name: string): Promise<void> => {
       const [machine, address] = [`new${addresses.size}`, `10.0.0.${10 + addresses.size}`];
       addresses.set(machine, address);

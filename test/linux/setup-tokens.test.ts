@@ -1,14 +1,17 @@
 import assert from 'node:assert/strict';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { open, type FileHandle } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, beforeEach, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
-import { newAuthority } from '../../src/setup/certificates/certificates.js';
-import { isFrom, parseToken, Tokens } from '../../src/setup/join/tokens.js';
+import { newAuthority, newKey, publicKeyOf } from '../../src/setup/certificates/certificates.js';
+import { isFrom, parseToken, proofOf, Tokens, withToken } from '../../src/setup/join/tokens.js';
 import { useFiles } from '../../src/config/files.js';
 
+const main = join(import.meta.dirname, '../../src/main.js');
 const hour = 3_600_000;
 const { signal } = new AbortController();
 
@@ -34,11 +37,46 @@ describe('tokens for new hosts', async () => {
 
   it('a token admits the given number of hosts. A host that tries again does not count twice', async () => {
     const token = parseToken(await tokens.create(cert, { kind: 'database', hosts: 2 }, 0));
-    await tokens.use(token, host('pg02'), 1);
-    await tokens.use(token, host('pg02'), 2);
+    const key = newKey();
+    const pg02 = { ...host(publicKeyOf(key)), proof: proofOf(token, key) };
+    await tokens.use(token, pg02, 1);
+    await tokens.use(token, pg02, 2);
     await tokens.use(token, host('app1', 'app'), 3);
     await refused(tokens.use(token, host('pg03'), 4), /2 hosts have joined/);
-    await tokens.use(token, host('pg02'), 5);
+    await tokens.use(token, pg02, 5);
+  });
+
+  it('a used token does not admit a host that has only the public key of the first', async () => {
+    const token = parseToken(await tokens.create(cert, { kind: 'database', hosts: 1 }, 0));
+    const key = newKey();
+    const first = host(publicKeyOf(key));
+    await tokens.use(token, { ...first, proof: proofOf(token, key) }, 1);
+    for (const proof of [undefined, '', '?', proofOf(token, newKey()), proofOf({ id: '00' }, key)])
+      await refused(tokens.use(token, { ...first, proof }, 2), /allows no more/);
+  });
+
+  it('the printed command passes the token through a pipe', async () => {
+    const token = await tokens.create(cert, { kind: 'app', hosts: 1 }, 0);
+    const reader = `import { useFiles } from '${import.meta.resolve('../../src/config/files.js')}';
+      const values = { token: '', 'token-file': process.argv.at(-1) };
+      const found = await useFiles({ values, origins: new Map() }, 'join', new AbortController().signal);
+      console.log(JSON.stringify([values.token, found.problems, found.warnings]));`;
+    const command = withToken(token, '"$0" --input-type=module --eval "$1" --');
+    const { stdout } = spawnSync('sh', ['-c', command, process.execPath, reader], { encoding: 'utf8' });
+    assert.deepEqual(JSON.parse(stdout), [`${token}\n`, [], []]);
+  });
+
+  it('pgcm overwrites a token among its arguments', async () => {
+    const token = await tokens.create(cert, { kind: 'app', hosts: 1 }, 0);
+    for (const flag of [['--token', token], [`--token=${token}`]]) {
+      const child = spawn(process.execPath, [main, 'join', '--help', ...flag], { stdio: 'ignore' });
+      const exited = once(child, 'exit');
+      let seen = token;
+      // Without a pause, Node.js cannot reap the child, whose arguments are empty once it has ended.
+      while (seen.includes(token)) seen = readFileSync(`/proc/${child.pid}/cmdline`, 'utf8');
+      assert.match(seen, /^pgcm join --help --token.\*\*\*/);
+      assert.deepEqual(await exited, [0, null]);
+    }
   });
 
   it('admits several hosts that ask at the same moment, but not more than the token allows', async () => {
@@ -128,6 +166,7 @@ describe('tokens for new hosts', async () => {
       `${token} \r\n`,
       `\n\t"${token}"`,
       `${command}\n`,
+      withToken(token, `pgcm join ${'h'.repeat(token.length)}`),
       `# expired: ${other}\n${token}`,
       `${token}\n${other}`,
       JSON.stringify({ token, command }),

@@ -7,7 +7,7 @@ import {
   waitsFor,
   type MoveIn,
 } from '../../domain/move/move-in.js';
-import { parseToken, type Token } from '../../setup/join/tokens.js';
+import { parseToken, withToken, type Token } from '../../setup/join/tokens.js';
 import {
   describeMove,
   examineMember,
@@ -157,5 +157,5 @@ async function whatNext({ system, manager, host }: Moving, move: MoveIn): Promis
   if (!isSetUp(host.name))
     return `Next, run pgcm move-in on ${move.primary}. It prints the command for ${names}.`;
   const token = await newToken(system, ['--hosts', String(next.length)]);
-  return `Next, run this on ${names}. The token is valid for an hour:\n  pgcm move-in ${host.address} --token ${token}`;
+  return `Next, run this on ${names}. The token is valid for an hour:\n  ${withToken(token, `pgcm move-in ${host.address}`)}`;
 }

@@ -3,7 +3,7 @@ import { covers } from '../../adapters/pgbouncer/listen-addr.js';
 import { chooseAddress } from '../../setup/init/address-choice.js';
 import { askBriefly } from '../confirm.js';
 import { describeListening, listenOption } from './listen.js';
-import { options, type ConfigOf } from '../../config/options.js';
+import type { ConfigOf } from '../../config/options.js';
 import { PgcmError } from '../../domain/errors.js';
 import { silentLog } from '../../domain/log.js';
 import { oneLine } from '../../domain/one-line.js';
@@ -108,13 +108,13 @@ export const run: Command<'init'> = async (context) => {
   await runSteps(steps, stdout);
   const { notes, login } = await passwordNews(system, backup);
   for (const note of [...(await restoreNotes(system)), ...notes]) warnings += `\nNote: ${oneLine(note)}\n`;
-  const inviteOne = (kind: TokenKind): Promise<Invitation> =>
+  const inviteOne = (kind: TokenKind, hosts: number): Promise<Invitation> =>
     invite(
-      { kind, via: host.address, hosts: options.hosts.default },
+      { kind, via: host.address, hosts },
       (more) => newToken(system, more),
       etcdFlags(given.externalEtcd?.settings ?? {}),
     );
-  const tokens = { database: await inviteOne('database'), app: await inviteOne('app') };
+  const tokens = { database: await inviteOne('database', 2), app: await inviteOne('app', 1) };
   const reached =
     listen === undefined || covers(addresses.join(), host.address) ? host.address : addresses[0];
   const ownLogins = `host ${reached}, port 6432, with your own roles and passwords`;
@@ -130,11 +130,11 @@ The cluster is up. Add two more hosts, so that it survives the loss of a host. O
   ${tokens.database.command}
 The third host can be a small one without data: add --witness there.
 
-On each host with an application, run:
+On a host with an application, run:
   ${tokens.app.command}
 
 Keep the first token off application hosts: it gives full control of the cluster.
-Each token is valid for an hour, and for up to 5 hosts. For a new one, run: pgcm token, or: pgcm token --app
+It admits two hosts, and the second token one, within an hour. For further hosts, run: pgcm token, or: pgcm token --app
 
 ${connect}
 Show the cluster:  pgcm status

@@ -38,7 +38,7 @@ export const run: Command<'join'> = async (context) => {
   if (via === '' || token === '') {
     const what = via === '' ? 'the name of a database host' : 'the token';
     const advice = 'Run `pgcm token` on a database host. It prints the whole command';
-    throw new PgcmError('usage', `${what} is missing: pgcm join HOST --token TOKEN. ${advice}`);
+    throw new PgcmError('usage', `${what} is missing. ${advice}`);
   }
   const [address] = await addressesOf(via).catch((cause: unknown) => {
     throw new PgcmError(

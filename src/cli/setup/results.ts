@@ -7,19 +7,19 @@ import {
   object,
   text,
 } from '../../adapters/etcd/stores/json-record.js';
-import { TOKEN_LIFETIME } from '../../setup/join/tokens.js';
+import { TOKEN_LIFETIME, withToken } from '../../setup/join/tokens.js';
 import type { Step } from '../../setup/steps.js';
 import type { CommandContext, CommandOutput } from '../context.js';
 
 /** What `pgcm init`, `join` and `token` print with --json. */
 
 const invitation = object({
-  token: text(100, 'The value for `pgcm join --token`.'),
+  token: text(100, 'The token, for `--token-file` or `PGCM_TOKEN`.'),
   kind: choice(['database', 'app'], 'An `app` token admits only application hosts.'),
   via: text(256, 'The address to give to `pgcm join`. Only this host knows the token.'),
   hosts: count('How many hosts may join with it.'),
   expires: date('When the token stops working.'),
-  command: text(10_000, 'The whole command for the new host.'),
+  command: text(10_000, 'The whole command for a shell on the new host.'),
 });
 
 export const tokenResult = new JsonRecord('token', 20_000, invitation);
@@ -57,7 +57,7 @@ export async function invite(
 ): Promise<Invitation> {
   const expires = new Date(Date.now() + TOKEN_LIFETIME).toISOString();
   const token = await create(['--hosts', String(hosts), `--app=${kind === 'app'}`]);
-  const command = `pgcm join ${via}${flags} --token ${token}${kind === 'app' ? ' --app' : ''}`;
+  const command = withToken(token, `pgcm join ${via}${flags}`) + (kind === 'app' ? ' --app' : '');
   return { token, kind, via, hosts, expires, command };
 }
 

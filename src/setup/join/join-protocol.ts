@@ -14,6 +14,9 @@ const namespace = z.string().max(1_000);
 /** Release 0.6.0 and earlier omit this, and need the shared login of PostgreSQL. */
 const takesOwnRole = z.boolean().optional();
 
+/** See `proofOf`. */
+const proof = z.string().optional();
+
 /** The request that a new host sends to `/join`. */
 export const joinRequest = z.discriminatedUnion('kind', [
   z.object({
@@ -22,6 +25,7 @@ export const joinRequest = z.discriminatedUnion('kind', [
     secret: z.string(),
     name,
     publicKey: pem,
+    proof,
     /** The major versions of PostgreSQL that are installed on the new host. */
     postgres: z.array(version),
     etcd: version,
@@ -37,6 +41,7 @@ export const joinRequest = z.discriminatedUnion('kind', [
     secret: z.string(),
     name,
     publicKey: pem,
+    proof,
     takesOwnRole,
   }),
 ]);

@@ -125,7 +125,7 @@ async function admit(
   const { kind, name, publicKey } = request;
   let tree: ConfigTree = { entries: [], elsewhere: [] };
   const asApp = (): LoginOwner => ({ kind: 'app', identity: appIdentity(name, keyHash(publicKey)) });
-  await tokens.use(request, { kind, publicKey }, Date.now(), async (hasUsedToken, serves) => {
+  await tokens.use(request, request, Date.now(), async (hasUsedToken, serves) => {
     await requireOwnRole(options, request, signal);
     const known = await coordinationOf(options).read(signal);
     const other = jobInWay({ kind: kind === 'app' ? 'app-join' : 'join' }, jobsIn(known));

@@ -20,7 +20,7 @@ import { startSupervise, waitForCopy } from '../programs/postgres.js';
 import { requireSameNamespace } from './shared-etcd.js';
 import type { Step } from '../steps.js';
 import { groupReadable, worldReadable, onlyPostgres, type System } from '../system.js';
-import type { Token } from './tokens.js';
+import { proofOf, type Token } from './tokens.js';
 import { sortDifference } from '../../domain/checks/sort-order.js';
 import { sortVersionsOf } from '../../adapters/postgres/data/collations.js';
 import { programOf } from '../programs/postmaster.js';
@@ -64,9 +64,10 @@ export async function askToJoin<T extends Pick<DatabaseAnswer, 'endpoints' | 'na
 ): Promise<T> {
   const ca = await findAuthority(via, token, signal);
   await openOwnFolders(system);
-  const publicKey = publicKeyOf(await ownKey(system));
+  const key = await ownKey(system);
+  const own = { name: host.name, publicKey: publicKeyOf(key), proof: proofOf(token, key) };
   const { id, secret } = token;
-  const body = { ...request, id, secret, name: host.name, publicKey, takesOwnRole: true };
+  const body = { ...request, id, secret, ...own, takesOwnRole: true };
   const joined = await ask({ host: via, path: '/join' }, body, answer, { ca }, signal);
   const [needsOwn, hasOwn] = [joined.endpoints.length === 0, externalEtcd !== undefined];
   if (needsOwn && externalEtcd !== undefined)

@@ -1,4 +1,4 @@
-import { randomBytes, timingSafeEqual } from 'node:crypto';
+import { randomBytes, sign, timingSafeEqual, verify } from 'node:crypto';
 import { mkdir, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -6,12 +6,13 @@ import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { writeDurably } from '../../util/files/durable-write.js';
 import { removeFile } from '../../util/files/folders.js';
+import { unlessThrown } from '../../util/outcomes.js';
 import { fingerprintOf } from '../certificates/certificates.js';
 import { parseStored, withFormat } from '../stored-file.js';
 import { hashOf } from './app-names.js';
 
 /**
- * A token lets a host join the cluster (`pgcm join --token`). It consists of an id, a secret and a fingerprint. These
+ * A token lets a host join the cluster (`pgcm join`). It consists of an id, a secret and a fingerprint. These
  * constants are the lengths of the three parts.
  */
 const ID_BYTES = 8;
@@ -34,7 +35,22 @@ export interface Applicant {
   readonly kind: TokenKind;
   /** Used to recognise a host that retries `pgcm join`. */
   readonly publicKey: string;
+  /** From `proofOf`. Release 0.7.0 sends none. */
+  readonly proof?: string | undefined;
 }
+
+const claimOf = (id: string): Buffer => Buffer.from(`pgcm join ${id}`);
+
+/** Shows that the sender has the private key. The public key alone proves nothing, because the host's certificate has it. */
+export const proofOf = ({ id }: Pick<Token, 'id'>, privateKey: string): string =>
+  sign('sha256', claimOf(id), privateKey).toString('base64');
+
+const ownsKey = (id: string, { publicKey, proof = '' }: Applicant): boolean =>
+  unlessThrown(() => verify('sha256', claimOf(id), publicKey, Buffer.from(proof, 'base64'))) === true;
+
+/** The shell's `echo` starts no process, so no argument list has the token. That also holds with sudo before `pgcm`. */
+export const withToken = (token: string, command: string): string =>
+  `echo ${token} | ${command} --token-file /dev/stdin`;
 
 /** @param serves the roles that the token lets a host serve, if it names any */
 type Admit = (hasUsedToken: boolean, serves: readonly string[] | undefined) => Promise<void>;
@@ -50,7 +66,7 @@ const stored = z.looseObject({
   hosts: z.number(),
   /** The roles that these hosts may serve. Without it, the ordinary ones. */
   serves: z.array(z.string()).readonly().optional(),
-  /** The public key hashes of all hosts that have joined. A host that retries `pgcm join` is counted only once. */
+  /** The public key hashes of all hosts that have joined. A host that proves its key is counted only once. */
   joined: z.array(z.string()),
 });
 
@@ -58,8 +74,8 @@ type Stored = z.infer<typeof stored>;
 
 const TOKEN_LENGTH = Math.ceil(((ID_BYTES + SECRET_BYTES + FINGERPRINT_BYTES) * 8) / 6);
 
-/** From the surest place to the least sure: the start of the text, after the flag, and any word. */
-const PLACES = [/^[\w-]+/g, /(?<=--token[\s="'\\]+)[\w-]+/g, /\w[\w-]+/g];
+/** From the surest place to the least sure: the start of the text, after the flag or `echo`, and any word. */
+const PLACES = [/^[\w-]+/g, /(?<=(?:--token|\becho)[\s="'\\]+)[\w-]+/g, /\w[\w-]+/g];
 
 /**
  * Finds the token in a text, such as the command that `pgcm token` prints. Comments do not count.
@@ -144,7 +160,7 @@ export class Tokens {
 
   async #use(
     { id, secret }: Pick<Token, 'id' | 'secret'>,
-    { kind, publicKey }: Applicant,
+    host: Applicant,
     now: number,
     admit: Admit,
   ): Promise<void> {
@@ -155,14 +171,16 @@ export class Tokens {
     // A wrong token and an expired token get the same error, so that an attacker learns nothing.
     if (!isRight || now > token.until)
       throw forbidden('this token is wrong, or it has expired (tokens are valid for an hour)');
-    if (token.kind === 'app' && kind === 'database')
+    if (token.kind === 'app' && host.kind === 'database')
       throw forbidden('this token is only for application hosts');
-    const key = hashOf(publicKey);
-    if (token.joined.includes(key)) return admit(true, token.serves);
+    const key = hashOf(host.publicKey);
+    const isKnown = token.joined.includes(key);
+    if (isKnown && ownsKey(id, host)) return admit(true, token.serves);
     if (token.joined.length >= token.hosts) {
-      throw forbidden(`${token.hosts} hosts have joined with this token, and it allows no more`);
+      const joined = token.hosts === 1 ? 'a host has' : `${token.hosts} hosts have`;
+      throw forbidden(`${joined} joined with this token, and it allows no more`);
     }
-    await admit(false, token.serves);
+    await admit(isKnown, token.serves);
     await this.#write(id, { ...token, joined: [...token.joined, key] });
   }
 

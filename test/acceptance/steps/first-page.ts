@@ -122,7 +122,10 @@ export async function addHostByScript(hosts: Hosts): Promise<void> {
     'apt-get install --yes --no-install-recommends ./pgcm.deb --with-source ./pgbouncer.deb',
   );
   const { token, via, kind, command } = await ask(hosts, tokenResult, 'pg02', 'pgcm token --app');
-  assert.deepEqual([kind, command], ['app', `pgcm join ${via} --token ${token} --app`]);
+  assert.deepEqual(
+    [kind, command],
+    ['app', `echo ${token} | pgcm join ${via} --token-file /dev/stdin --app`],
+  );
   assert.equal((await ask(hosts, setupResult, 'app2', `${command} --dry-run`)).result, 'planned');
   const { steps, tokens, ...joined } = await ask(hosts, setupResult, 'app2', command);
   assert.equal(tokens, undefined);

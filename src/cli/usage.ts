@@ -208,15 +208,15 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   },
   roles: { examples: ['pgcm roles', 'pgcm roles app1', "pgcm roles app1 '*' migrator"], options: [] },
   join: {
-    examples: ['pgcm join pg01 --token TOKEN', 'pgcm join pg01 --token TOKEN --app'],
+    examples: ['pgcm join pg01 --token-file FILE', 'pgcm join pg01 --token-file FILE --app'],
     options: ['token', 'token-file', 'app', 'witness', 'listen', 'member-address', 'dry-run'],
   },
   'move-in': {
     examples: [
       'pgcm move-in --etcd-endpoints http://10.0.0.1:2379 --dry-run',
-      'pgcm move-in pg01 --token TOKEN',
+      'pgcm move-in pg01 --token-file FILE',
     ],
-    options: ['etcd-endpoints', 'token', 'replace-certificate', 'dry-run'],
+    options: ['etcd-endpoints', 'token-file', 'replace-certificate', 'dry-run'],
   },
   'move-back': { examples: ['pgcm move-back --dry-run', 'pgcm move-back'], options: ['dry-run', 'force'] },
   'update-setup': {

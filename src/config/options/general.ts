@@ -33,7 +33,8 @@ export const generalOptions = {
     default: '',
     commands: ['join', 'move-in'],
     usuallyAsFlag: true,
-    explain: 'The token from pgcm init, token or move-in. It allows this host to join.',
+    explain:
+      'The token from pgcm init, token or move-in. It allows this host to join. Other users can read a flag until pgcm has started, so prefer token-file.',
   }),
   'token-file': option({
     ...passwordFile('token', ['join', 'move-in']),
@@ -55,7 +56,7 @@ export const generalOptions = {
   }),
   hosts: option({
     kind: integer(1, 1_000),
-    default: 5,
+    default: 1,
     commands: ['token'],
     explain: 'How many hosts may join with the new token.',
   }),

@@ -35,6 +35,9 @@ const MAX_INCLUDE_DEPTH = 10;
 
 const PROGRAMS = [...Object.values(platforms).map(({ pgbouncer }) => pgbouncer), '/usr/local/bin/pgbouncer'];
 
+/** In a container of its own, PgBouncer may see files that pgcm does not. */
+export const hasProgram = (): boolean => PROGRAMS.some((one) => existsSync(one));
+
 /** Never throws. The first PgBouncer that answers counts. Returns undefined if none does. */
 export function dialectOf(bouncers: readonly Speaker[], signal: AbortSignal): Promise<Dialect | undefined> {
   const ask = (on: AbortSignal): Promise<Dialect> => Promise.any(bouncers.map((one) => one.dialect(on)));
@@ -113,8 +116,7 @@ async function includeProblem(path: string, reading: Reading, depth: number): Pr
     if (isAbsolute(path)) text = decodeExactly(await readUserBytes(path, limits));
   } catch (error) {
     if (reading.signal.aborted) throw error;
-    // In a container of its own, PgBouncer may see files that pgcm does not.
-    const isShared = dirname(path) === dirname(reading.file) || PROGRAMS.some((one) => existsSync(one));
+    const isShared = dirname(path) === dirname(reading.file) || hasProgram();
     if (error instanceof MissingFile && isShared)
       return `the included file ${quote(path, 200)} does not exist`;
   }

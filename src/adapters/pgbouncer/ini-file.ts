@@ -10,8 +10,18 @@ export async function itemsOfFile(file: string, signal: AbortSignal, depth = 0):
   if (depth > DEEPEST_INCLUDE) return [];
   const text = await readUserBytes(file, { limit: LARGE_FILE, signal }).then(String, () => '');
   signal.throwIfAborted();
+  return withIncluded([...iniItems(text)], file, signal, depth);
+}
+
+/** The same for items that are meant for `file`. */
+export async function withIncluded(
+  items: readonly IniItem[],
+  file: string,
+  signal: AbortSignal,
+  depth = 0,
+): Promise<readonly IniItem[]> {
   const parts: (readonly IniItem[])[] = [];
-  for (const item of iniItems(text)) {
+  for (const item of items) {
     const included = item.kind === 'include' ? resolve(dirname(file), item.path) : undefined;
     parts.push(included === undefined ? [item] : await itemsOfFile(included, signal, depth + 1));
   }

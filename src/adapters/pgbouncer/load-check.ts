@@ -3,15 +3,18 @@ import type { Template } from '../templates/template.js';
 import { sampleViews } from '../templates/template-names.js';
 import type { Dialect } from './dialect.js';
 import { dialectOf, problemOfIni, type IniProblem, type Speaker } from './ini-check.js';
+import type { Harm, HarmCheck } from './loading/harm-check.js';
 
-/** Checks that PgBouncer can load what a template generates, in every state of the cluster. */
+/** Checks that PgBouncer can load and survive what a template generates, in every state of the cluster. */
 export class LoadCheck {
   readonly #readers: readonly Speaker[];
   readonly #templateFile: string;
   readonly #configFile: string;
+  readonly #harms: HarmCheck | undefined;
   readonly #complete = new WeakSet<Template>();
 
-  constructor(readers: readonly Speaker[], templateFile: string, configFile: string) {
+  constructor(readers: readonly Speaker[], templateFile: string, configFile: string, harms?: HarmCheck) {
+    this.#harms = harms;
     this.#readers = readers;
     this.#templateFile = templateFile;
     this.#configFile = configFile;
@@ -28,8 +31,15 @@ export class LoadCheck {
     for (const text of resultsOf(template, dialect)) {
       const problem = await problemOfIni(text, { dialect, file: this.#configFile, signal });
       if (problem !== undefined) throw this.#error(problem, source);
+      const harm = await this.#harms?.ofIni(text, this.#configFile, signal);
+      if (harm !== undefined) throw this.#refusal(harm, source);
     }
     if (dialect !== undefined) this.#complete.add(template);
+  }
+
+  #refusal({ setting, why }: Harm, source: string): PgcmError {
+    const at = source.split('\n').findLastIndex((line) => line.split('=')[0]?.trim() === setting);
+    return new PgcmError('bad-template', `${this.#templateFile}${at < 0 ? '' : `:${at + 1}`}: ${why}`);
   }
 
   #error({ why, item }: IniProblem, source: string): PgcmError {

@@ -15,6 +15,7 @@ import { outlastingSilence } from './endpoints/silence-limits.js';
 import { leadsTo, withoutHost } from './ini.js';
 import { dialectOf, type Speaker } from './ini-check.js';
 import { LoadCheck } from './load-check.js';
+import type { HarmCheck } from './loading/harm-check.js';
 import { directWriter, type IniWriter } from './loading/ini-writer.js';
 import { withSiteCopy, type SiteCopy, type SiteCopyVersion } from './loading/site-copy.js';
 import { NO_POOLS, poolsIn, withMode, withPools, withValues, type KnownPools } from './pools/pool-lines.js';
@@ -36,6 +37,8 @@ export interface PgBouncerIniOptions {
   readonly laneFile?: LaneFile | undefined;
   /** The PgBouncers that read the file. If this is set, a template is invalid unless they can load its result. */
   readonly readers?: readonly Speaker[];
+  /** With `readers`, a template is also invalid if this finds a harm. */
+  readonly harms?: HarmCheck | undefined;
   /** See `withPrimaryOnly`. */
   readonly refusesStandbys?: boolean;
   readonly writer?: IniWriter | undefined;
@@ -84,7 +87,7 @@ export class PgBouncerIni implements BouncerConfig {
   /** @throws PgcmError `bad-template` */
   static async open(options: PgBouncerIniOptions, signal: AbortSignal): Promise<PgBouncerIni> {
     const { templateFile: path, configFile, timeout, readers } = options;
-    const check = readers && new LoadCheck(readers, path, configFile);
+    const check = readers && new LoadCheck(readers, path, configFile, options.harms);
     const vet = async (template: Template, text: string, on: AbortSignal): Promise<void> => {
       checkTemplate(template, path);
       await check?.vet(template, text, on);
@@ -103,6 +106,10 @@ export class PgBouncerIni implements BouncerConfig {
   /** What the last `write` has written. */
   get text(): string | undefined {
     return this.#text;
+  }
+
+  get harms(): HarmCheck | undefined {
+    return this.#options.harms;
   }
 
   /** The next `write` uses these values of the spec. */

@@ -47,7 +47,7 @@ export interface EndpointIniOptions {
   readonly endpoint: EndpointName;
   readonly port: number;
   readonly derive: (from: Derivation) => Derived;
-  readonly pooled: Pick<PgBouncerIni, 'name' | 'render'> & Partial<Pick<PgBouncerIni, 'dialect'>>;
+  readonly pooled: Pick<PgBouncerIni, 'name' | 'render'> & Partial<Pick<PgBouncerIni, 'dialect' | 'harms'>>;
   readonly abilities: Pick<BouncerAbilities, 'isRecent'>;
   readonly timeout: Limit;
   readonly laneFile?: LaneFile | undefined;
@@ -138,6 +138,9 @@ export class EndpointIni implements EndpointConfig {
       const why = settingProblem(name, String(value), dialect);
       if (why !== undefined) throw new PgcmError('bad-template', `${this.#localFile}: ${why}`);
     }
+    const texts = new Map(Object.entries(local).map(([name, value]) => [name, String(value)]));
+    const harm = isNew ? await this.#options.pooled.harms?.ofLocal(texts, this.name, signal) : undefined;
+    if (harm !== undefined) throw new PgcmError('bad-template', `${this.#localFile}: ${harm.why}`);
     if (dialect !== undefined) this.#accepted = JSON.stringify(local);
     this.#local = local;
     this.#lookAt = nextBeat(proxyRounds.localSettings);

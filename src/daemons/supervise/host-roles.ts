@@ -1,4 +1,6 @@
 import { EtcdLoginStore } from '../../adapters/etcd/stores/hosts/login-store.js';
+import { followLock } from '../../adapters/etcd/stores/switchover/lock-view.js';
+import { keepServiceLimits } from '../../adapters/postgres/databases/limits.js';
 import type { Session } from '../../adapters/postgres/client/connection.js';
 import { withKeptLogin } from '../../adapters/postgres/client/round-login.js';
 import { keepHostRoles, type KeptRoles } from '../../adapters/postgres/roles/host-roles.js';
@@ -12,7 +14,8 @@ import { serviceHostKeeper, type ServiceHostParts } from './service-hosts.js';
 const ROUND_LIMIT = 15_000;
 
 export function hostRoleKeeper(parts: ServiceHostParts): HostRoleKeeper {
-  const { etcd, options, log } = parts;
+  const { etcd, config, options, log } = parts;
+  let [isMoving, isLimiting] = [false, false];
   const admitHosts = serviceHostKeeper(parts);
   const keep = async (
     session: Session,
@@ -20,16 +23,32 @@ export function hostRoleKeeper(parts: ServiceHostParts): HostRoleKeeper {
     mayWrite: boolean,
     signal: AbortSignal,
   ): Promise<KeptRoles> => {
-    const { done, problems } = await keepHostRoles(session, logins, mayWrite);
-    try {
-      if (mayWrite) await admitHosts(session, logins, signal);
-      return { done, problems };
-    } catch (error) {
-      return { done, problems: [...problems, `admit the hosts to the services: ${describeError(error)}`] };
-    }
+    const roles = await keepHostRoles(session, logins, mayWrite);
+    const [done, problems] = [[...roles.done], [...roles.problems]];
+    if (!mayWrite) return roles;
+    const failed = (what: string) => (error: unknown) =>
+      void problems.push(`${what}: ${describeError(error)}`);
+    await keepServiceLimits(session, isMoving).then((limits) => {
+      done.push(...limits.done);
+      ({ isLimiting } = limits);
+    }, failed('limit the connections of the services'));
+    await admitHosts(session, logins, signal).catch(failed('admit the hosts to the services'));
+    return { done, problems };
   };
   return new HostRoleKeeper({
-    follow: (onChange, signal) => new EtcdLoginStore(etcd).follow(onChange, { ...reading, log }, signal),
+    async follow(onChange, signal) {
+      let latest: (() => HostLogins) | undefined;
+      const onLock = (lock: unknown): void => {
+        if (isMoving === (lock !== undefined)) return;
+        isMoving = !isMoving;
+        // The limits must be lifted before the sessions move, which can be within a second.
+        if (isLimiting && latest !== undefined) onChange(latest);
+      };
+      await Promise.all([
+        new EtcdLoginStore(etcd).follow((read) => onChange((latest = read)), { ...reading, log }, signal),
+        followLock(etcd, config['etcd-postgres-master-key'], { ...reading, log }, onLock, signal),
+      ]);
+    },
     apply: (logins, mayWrite, signal) =>
       withKeptLogin(options.local, async (login) => {
         const kept = await login.step(

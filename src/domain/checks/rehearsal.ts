@@ -143,7 +143,7 @@ export interface LoginRule {
   readonly database: string;
   /** Set if it would turn the login away. */
   readonly whyClosed: LoginClosure | undefined;
-  /** Whether the role or the database has a CONNECTION LIMIT. */
+  /** Whether the role or the database has a CONNECTION LIMIT, other than one that pgcm lifts for a switchover. */
   readonly isLimited: boolean;
 }
 

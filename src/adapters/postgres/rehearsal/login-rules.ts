@@ -1,6 +1,7 @@
 import { escapeLiteral } from 'pg';
 import { DATABASE_SHUT, type ClientWay, type LoginRule } from '../../../domain/checks/rehearsal.js';
 import { textOf, type Session } from '../client/connection.js';
+import { HAS_OWN_LIMIT } from '../databases/limits.js';
 
 /** PostgreSQL checks these things after the password, and only at a login. Every role may read them. */
 const rulesOf = (roles: readonly string[], databases: readonly string[]): string => `
@@ -15,7 +16,7 @@ const rulesOf = (roles: readonly string[], databases: readonly string[]): string
       WHEN d.datconnlimit = 0 THEN 'database-has-limit-0'
       WHEN NOT has_database_privilege(r.oid, d.oid, 'CONNECT') THEN 'role-lacks-connect'
       END AS why,
-      NOT r.rolsuper AND (r.rolconnlimit > 0 OR d.datconnlimit > 0) AS is_limited
+      NOT r.rolsuper AND (r.rolconnlimit > 0 OR d.datconnlimit > 0 AND NOT ${HAS_OWN_LIMIT}) AS is_limited
     FROM unnest(${asArray(roles)}, ${asArray(databases)}) AS c (role, database)
     LEFT JOIN pg_roles r ON r.rolname = c.role LEFT JOIN pg_database d ON d.datname = c.database
     ORDER BY 1, 2`;

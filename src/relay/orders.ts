@@ -28,7 +28,7 @@ export interface RelayOrders {
   readonly reset?: string;
   /** The entries of PgBouncer's list of users, as bytes. */
   readonly secrets: ReadonlyMap<string, string>;
-  /** A new session beyond this number is refused. */
+  /** A new session beyond this number is refused, except as `LoginDesk.hasRoom` allows. */
   readonly mostSessions?: number | undefined;
   /** Settings for the startup message of each new session, as bytes. A client's own come after them. */
   readonly startup?: Readonly<Record<string, string>> | undefined;

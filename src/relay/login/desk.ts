@@ -42,8 +42,8 @@ class Recent<T> extends Map<string, T> {
 
 /** What the logins of one relay share. */
 export class LoginDesk {
-  /** The sessions that count against `mostSessions`. */
-  readonly admitted = new Set<number>();
+  /** The sessions that count against `mostSessions`, each with its database. */
+  readonly admitted = new Map<number, string>();
   /** For each pool, what PostgreSQL has last reported to a login without settings. */
   readonly defaults = new Recent<LoginSettings>();
   readonly guesses = new Recent<LoginGuess>();
@@ -62,6 +62,16 @@ export class LoginDesk {
     if (added.length === 0) return;
     this.#unproven = added;
     this.#unprovenUntil = monotonic() + orders.patience;
+  }
+
+  /** A leak must not shut other databases out. So all but the one with the most sessions may exceed the limit by a fifth. */
+  hasRoom(database: string, mostSessions: number): boolean {
+    const { size } = this.admitted;
+    if (size < mostSessions) return true;
+    if (size >= mostSessions + Math.floor(mostSessions / 5)) return false;
+    const groups = Map.groupBy(this.admitted.values(), (name) => name);
+    const own = groups.get(database)?.length ?? 0;
+    return groups.values().some(({ length }) => length > own);
   }
 
   /** Whether the server has taken no login since a recent pause or move. */

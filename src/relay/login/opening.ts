@@ -137,11 +137,11 @@ export class Opening {
     if (earlier !== undefined) await Promise.race([earlier, sleep(CLAIM_TIMEOUT, this.#closed.signal)]);
     this.#closed.signal.throwIfAborted();
     const { mostSessions = Infinity } = this.#home.orders;
-    if (logins.admitted.size >= mostSessions) {
+    if (!logins.hasRoom(this.#login.database, mostSessions)) {
       const text = `too many sessions on this host: host-sessions allows ${mostSessions}. Run pgcm status`;
       throw new LoginRefusal('53300', text);
     }
-    logins.admitted.add(this.#id);
+    logins.admitted.set(this.#id, this.#login.database);
     const defaults = await this.#first.patiently(async (server, signal) => {
       this.#guess = await this.#tryGuess(server, signal);
       return this.#guess?.defaults ?? new Map((await this.#logIn(NONE, server, signal)).parameters);

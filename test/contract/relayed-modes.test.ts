@@ -49,7 +49,7 @@ async function choose(values: Values): Promise<void> {
 
 async function client(
   config: ClientConfig = {},
-  endpoint: 'pooled' | 'read-only' = 'pooled',
+  endpoint: 'pooled' | 'session' | 'read-only' = 'pooled',
 ): Promise<Client> {
   const connected = await host.connect(endpoint, config);
   await connected.query("SET work_mem = '77kB'");
@@ -138,6 +138,19 @@ describe('a host whose clients get sessions', () => {
     await eventually(() => host.state?.relay?.full?.[0]?.limit === 5);
     await all[0]?.end();
     await eventually(() => client().then(Boolean, () => false));
+  });
+
+  it('leaves room for another database at that limit, also on the session endpoint', async () => {
+    await start('session');
+    await choose({ 'host-sessions': '5' });
+    for (const endpoint of ['pooled', 'session'] as const) {
+      const open = (database: string): Promise<unknown> => client({ database }, endpoint);
+      for (let count = 0; count < 5; count++) await open('shop');
+      await assert.rejects(open('shop'), { code: '53300' });
+      await open('postgres');
+      await assert.rejects(open('postgres'), { code: '53300' });
+      await eventually(() => host.state?.relay?.full?.some((one) => one.endpoint === endpoint) === true);
+    }
   });
 
   it('pools one database, where each client has only the settings of its own string', async () => {

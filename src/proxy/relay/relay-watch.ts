@@ -91,11 +91,10 @@ export class RelayWatch implements Chore {
     this.state.set({ ...this.state.value, move: { request, ...tallyOf(carried, closed) } });
   }
 
-  /** The session endpoint counts its own. */
   async #countSessions(signal: AbortSignal): Promise<NonNullable<RelayState['full']>> {
     const { lanes, hasClients } = this.#options;
     const full = [];
-    for (const endpoint of ['pooled', 'read-only'] as const) {
+    for (const endpoint of ['pooled', 'session', 'read-only'] as const) {
       const lane = hasClients(endpoint) ? lanes[endpoint] : undefined;
       const report = await lane?.report(signal).catch(() => undefined);
       if (lane !== undefined && report?.isFull === true) full.push({ endpoint, limit: lane.mostSessions });

@@ -17,8 +17,7 @@ export function sessionIni({ ini, view, isRecent }: Derivation): Derived {
   return {
     ini: withEntries(withEntries(ini, 'databases', withoutPooling), 'users', withoutPooling),
     address: view.host,
-    // PgBouncer itself has the limit.
-    lines: { hosts: [view.host], mostSessions: NO_LIMIT },
+    lines: { hosts: [view.host], mostClients: Number(settingsOf(ini)['max_client_conn']) || 0 },
     defaults: {
       // Each session takes one of PostgreSQL's max_connections. This limit keeps some for others, and gives a clear refusal.
       max_client_conn: sessionLimit({}, settingsOf(ini)['pool_mode'] === 'session'),

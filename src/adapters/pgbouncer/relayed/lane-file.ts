@@ -5,7 +5,7 @@ import type { BouncerAbilities } from '../abilities.js';
 import { laneText, type LaneSituation, type LaneText } from './lane-text.js';
 
 /** What an endpoint knows about its own lines. */
-export type LaneLines = Pick<LaneSituation, 'hosts' | 'mostSessions' | 'refusal' | 'replaced'>;
+export type LaneLines = Pick<LaneSituation, 'hosts' | 'mostClients' | 'refusal' | 'replaced'>;
 
 /** Keeps the file of one PgBouncer in line with its lane of the relay, and with what that PgBouncer has read at its start. */
 export class LaneFile {

@@ -37,8 +37,11 @@ export interface LaneSituation {
   readonly isRecent: boolean;
   /** Its track_extra_parameters, if it is running. */
   readonly running: string | undefined;
-  /** In place of `host-sessions`. */
-  readonly mostSessions?: number | undefined;
+  /**
+   * Set if the file limits its sessions with max_client_conn. PgBouncer cannot leave room for other databases. So where the
+   * relay can, it takes that limit over, and PgBouncer gets this one.
+   */
+  readonly mostClients?: number | undefined;
   /** Lines with this `dbname` only turn their clients away. */
   readonly refusal?: string | undefined;
   /** The part of a connect_query that `startup` replaces. */
@@ -67,7 +70,7 @@ const bare = (value: string | undefined): string | undefined =>
 const quoted = (text: string): string => `'${text.replaceAll("'", "''")}'`;
 
 export function laneText(direct: string, situation: LaneSituation): LaneText {
-  const { hosts, socket, isUsable, isRecent, running, replaced } = situation;
+  const { hosts, socket, isUsable, isRecent, running, replaced, mostClients } = situation;
   const settings = settingsOf(direct);
   const givesSessions = (settings['pool_mode'] ?? 'session') === 'session';
   const entries = [...databaseEntries(direct)];
@@ -111,10 +114,16 @@ export function laneText(direct: string, situation: LaneSituation): LaneText {
   const usual = settings['server_reset_query'] ?? 'DISCARD ALL';
   // The relay ends a session at its reset, so that must differ from what a client sends.
   const reset = givesSessions && !isOwnReset(usual) ? `/*released*/${usual}` : usual;
+  const mostSessions =
+    mostClients === undefined
+      ? sessionLimit(poolRulesOf(poolsIn(direct).values), true)
+      : Number(settings['max_client_conn']);
   // A session of PgBouncer's own ends with its client too.
   const ofSessions = {
     max_user_connections: 0,
     server_lifetime: 0,
+    ...(canRelayAll &&
+      mostClients !== undefined && { max_client_conn: Math.max(mostClients, 2 * mostSessions) }),
     ...(isUsable && relayedSettings(bouncer)),
     ...(isUsable && reset !== usual && { server_reset_query: reset }),
   };
@@ -135,7 +144,7 @@ export function laneText(direct: string, situation: LaneSituation): LaneText {
       settings: { ...settings, ...(included && { '%include': included.path }) },
       tracked: trackedByRelay(bouncer),
       startup: replaced?.startup ?? {},
-      mostSessions: situation.mostSessions ?? sessionLimit(poolRulesOf(poolsIn(direct).values), true),
+      mostSessions,
     },
   };
 }

@@ -7,7 +7,10 @@ export const relayState = sparse({
   is_old: flag('True while it runs another build than the proxy. Otherwise absent.').optional(),
   is_saturated: flag('True while it uses 90% of a processor. Otherwise absent.').optional(),
   full: list(
-    object({ endpoint: text(64, '`pooled` or `read-only`.'), limit: count('Its `host-sessions`.') }),
+    object({
+      endpoint: text(64, '`pooled`, `session` or `read-only`.'),
+      limit: count('Its `host-sessions`.'),
+    }),
     8,
     'The endpoints that refuse further sessions. Absent if there are none.',
   ).optional(),

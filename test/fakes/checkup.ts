@@ -22,7 +22,7 @@ export function checkupWith(server: Partial<ServerCheckup> = {}, more: Partial<C
       ...{ readOnly: false, commitsWait: undefined, replayPaused: false, archive: undefined },
       ...{ replays: [], slots: [], denied: [], accessRules: [], logins: [], sessionUses: [], keptState: [] },
       configured: [],
-      md5Roles: [],
+      ...{ md5Roles: [], unservedRoles: [], fullDatabases: [] },
       checksumFailures: [],
       blockers: [],
       replayBlockers: [],

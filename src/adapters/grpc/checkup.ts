@@ -113,6 +113,8 @@ const server = object({
   clients: many(object({ ...client, pids: many(integer) })),
   missing_huge_pages: integer,
   md5_roles: many(text),
+  unserved_roles: many(text),
+  full_databases: many(object({ name: text, limit: integer })),
   kept_state: many(
     object({ user: text, database: text, feature: oneOf(sessionFeatures, 'other'), age_ms: integer }),
   ),

@@ -2,6 +2,7 @@ import { stat } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
 import type { LaneOrders } from '../../domain/relay/control.js';
 import type { LaneRoute } from '../../domain/relay/lanes.js';
+import { usersIn } from '../../domain/routing/client-names.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 
@@ -46,9 +47,7 @@ export async function readLaneFiles(
   createSecureContext(pems);
   const tls = { mode: modeOf(settings), ...pems };
   const users = (await ifExists(read(settings['auth_file'] ?? ''))) ?? '';
-  const secrets = [...users.matchAll(/^"((?:[^"]|"")*)"[ \t]+"((?:[^"]|"")*)"/gm)].map(
-    ([, role = '', secret = '']) => [role.replaceAll('""', '"'), secret.replaceAll('""', '"')] as const,
-  );
+  const secrets = usersIn(users).map(({ name, secret }) => [name, secret] as const);
   return { tls, secrets: secrets.filter(([role]) => role !== admin) };
 }
 

@@ -112,6 +112,15 @@ export interface ServerCheckup {
   readonly missingHugePages: number;
   /** The first roles that an md5 password keeps out of PgBouncer, quoted for SQL. Only on a primary that pgcm runs. */
   readonly md5Roles: readonly string[];
+  /** The first privileged roles that no host serves. Only on a primary that pgcm runs. */
+  readonly unservedRoles: readonly string[];
+  readonly fullDatabases: readonly FullDatabase[];
+}
+
+/** A database that has reached the CONNECTION LIMIT which pgcm has given it. */
+export interface FullDatabase {
+  readonly name: string;
+  readonly limit: number;
 }
 
 /** How many IDs PostgreSQL has assigned since the oldest one that VACUUM has not frozen. */

@@ -22,6 +22,8 @@ import { comparableSettings } from './settings.js';
 import { nextLibraries } from '../process/program-copy.js';
 import { replayBlockers } from '../promotion/replay-conflicts.js';
 import { md5Roles } from '../roles/md5-roles.js';
+import { unservedRoles } from '../roles/refusals.js';
+import { fullDatabases } from '../databases/limits.js';
 import { lockBlockers } from './lock-blockers.js';
 
 const STATE = `
@@ -110,6 +112,8 @@ export function checkServer(
       horizonHolders: (await ifAllowed('pg_prepared_xacts', horizonHolders(connection))) ?? [],
       clients: await clients(connection),
       md5Roles: (isOwnPrimary && (await ifAllowed('pg_authid', md5Roles(connection)))) || [],
+      unservedRoles: (isOwnPrimary && (await ifAllowed('pg_authid', unservedRoles(connection)))) || [],
+      fullDatabases: await fullDatabases(connection),
       missingHugePages: options.socketDir.startsWith('/') ? await missingHugePages(connection) : 0,
     };
     const members = isOwnPrimary && multixactMembers(connection, Number(state['version']));

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Bouncer, PauseScope } from '../domain/routing/bouncer.js';
+import type { HostRefusals } from '../domain/cluster/refused-roles.js';
 import type { ShutOut } from '../domain/routing/client-names.js';
 import type { EndpointState } from '../domain/routing/endpoints.js';
 import type { RelayState } from '../domain/relay/lanes.js';
@@ -57,6 +58,7 @@ export interface RegistrarOptions {
   readonly awaitsRoles?: Latest<boolean> | undefined;
   readonly loginsRevision?: Latest<number | undefined> | undefined;
   readonly shutOut?: Latest<readonly ShutOut[]> | undefined;
+  readonly refusals?: Latest<HostRefusals | undefined> | undefined;
   readonly pooledTools?: Latest<readonly PooledTool[]> | undefined;
   readonly pooledDatabases?: Latest<readonly PooledDatabase[]> | undefined;
   readonly rehearsal?: Latest<ProxyRehearsal> | undefined;
@@ -186,6 +188,7 @@ export class Registrar implements Service {
           ...(this.#options.loads ?? []).flatMap(({ strain, databases }) => [strain, databases]),
           ...[
             this.#options.shutOut,
+            this.#options.refusals,
             this.#options.pooledDatabases,
             this.#options.awaitsRoles,
             this.#options.loginsRevision,
@@ -314,6 +317,7 @@ export class Registrar implements Service {
       ...(slowQueues.length > 0 ? { slowQueues } : {}),
       ...(this.#options.pools && { pools: this.#options.pools.value }),
       ...loadOf(this.#options.loads ?? []),
+      ...(this.#options.refusals?.value && { refusals: this.#options.refusals.value }),
       ...(pooledTools.length > 0 ? { pooledTools } : {}),
       ...(pooledDatabases.length > 0 ? { pooledDatabases } : {}),
       ...(most.length > 0 ? { mostPooled: most.reduce((sum, one) => sum + one) } : {}),

@@ -27,6 +27,7 @@ import { OverdueClients } from '../../proxy/holding/overdue-clients.js';
 import { PauseRequestHandler } from '../../proxy/holding/pause-request-handler.js';
 import { overrideChore } from '../../proxy/pools/override-chore.js';
 import { PoolKeeper } from '../../proxy/pools/pool-keeper.js';
+import { RefusalWatch, type RefusalSource } from '../../proxy/pools/refusal-watch.js';
 import { PoolRenewal } from '../../proxy/pools/pool-renewal.js';
 import type { LoginSource } from '../../domain/routing/renewal.js';
 import { PooledWatch } from '../../proxy/pools/pooled-watch.js';
@@ -79,6 +80,7 @@ export interface ProxyParts {
     | Pick<ClientListOptions, 'file' | 'admin' | 'ask' | 'copyRules' | 'logOut' | 'consoleUsers'>
     | undefined;
   readonly logins?: LoginSource | undefined;
+  readonly refusals?: RefusalSource | undefined;
   readonly probe: RouteProbe | undefined;
   readonly probeStandby?: StandbyWatchOptions['probe'];
   readonly paths?: PathTools;
@@ -355,6 +357,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       mustWait: () => isPaused() || others.readOnly?.mayBePaused === true || clients?.areLoginsSlow === true,
       log,
     });
+  const refused = parts.refusals && new RefusalWatch({ source: parts.refusals, bouncers: all, primary });
   const waiting = byEndpoint.map((one) => new QueueWatch({ ...one, isPaused }));
   const loads = byEndpoint.map(
     (one) => new LoadWatch({ ...one, isPaused, processorTime: parts.processorTime }),
@@ -407,6 +410,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     awaitsRoles: clients?.awaitsRoles,
     loginsRevision: clients?.revision,
     shutOut: clients?.shutOut,
+    refusals: refused?.refusals,
     pooledTools: pooled?.tools,
     pooledDatabases: pooled?.databases,
     rehearsal: rehearsal?.state,
@@ -486,6 +490,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
           relay && waitingClients.deferring(relay),
           pooled && waitingClients.deferring(pooled),
           renewal && waitingClients.deferring(renewal),
+          refused && skippedWhile(() => isPaused() || waitingClients.comeFirst, refused),
           ...waiting,
           ...loads,
           parts.pools && skippedWhile(() => isPaused() || waitingClients.comeFirst, parts.pools),

@@ -18,6 +18,9 @@ import { sdNotify } from '../../util/sd-notify.js';
 import { Vitals } from '../../util/tasks/vitals.js';
 import { SocketCutter } from '../../util/net/socket-cutter.js';
 import type { Command } from '../../cli/context.js';
+import { HarmCheck } from '../../adapters/pgbouncer/loading/harm-check.js';
+import { bouncerNeeds } from './bouncer-needs.js';
+import { refusalSource } from './refusals.js';
 import { clientAnswers } from './client-answers.js';
 import { certificates, isOwnEtcd, followOptions, openEtcd, postgresTls, runDaemon } from '../parts.js';
 import { clientList, loginSource } from './clients.js';
@@ -126,6 +129,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
       bouncers: [...writing, ...(endpoints.readOnly ? [endpoints.readOnly.bouncer] : [])],
     }),
     logins: probe && loginSource(config, toPostgres, probe),
+    refusals: probe && refusalSource(config, probe),
     routeProbe: (timeout) => routeProbe(config, toPostgres, timeout),
     primaryProbe: probe ?? handshakeProbe(config),
     paths: pathTools(config, bouncerConfig, toPostgres),
@@ -198,6 +202,7 @@ async function openTemplate(
         timeout: config['pgbouncer-timeout'],
         // Where the site manages PgBouncer's logins itself, its template says all, as with pgsql-cluster-manager.
         refusesStandbys: config['pgbouncer-users-file'] !== '',
+        harms: new HarmCheck(bouncerNeeds(config)),
         ...pgbouncer,
       },
       signal,

@@ -46,6 +46,7 @@ type PassedOn =
   | 'outputs'
   | 'clients'
   | 'logins'
+  | 'refusals'
   | 'paths'
   | 'holdMemory'
   | 'isRestarting'

@@ -1,4 +1,5 @@
 import type { ShutOut } from '../routing/client-names.js';
+import type { HostRefusals } from './refused-roles.js';
 import type { EndpointState, ProxyBackends } from '../routing/endpoints.js';
 import type { BouncerInspection } from '../checks/inspection.js';
 import type { RelayState } from '../relay/lanes.js';
@@ -147,6 +148,7 @@ export interface ProxyState {
   readonly loginsRevision?: number | undefined;
   /** The roles and databases that clients cannot use through PgBouncer, because of their names. */
   readonly shutOut?: readonly ShutOut[] | undefined;
+  readonly refusals?: HostRefusals | undefined;
   /** The public addresses on which an endpoint listens. */
   readonly publicAddresses?: readonly string[] | undefined;
   /** The option `listen`, if it is set. */

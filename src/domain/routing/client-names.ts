@@ -24,6 +24,13 @@ export interface ClientRole {
   readonly secret: string;
 }
 
+/** The entries of PgBouncer's auth_file. */
+export const usersIn = (file: string): readonly ClientRole[] =>
+  [...file.matchAll(/^"((?:[^"]|"")*)"[ \t]+"((?:[^"]|"")*)"/gm)].map(([, name = '', secret = '']) => ({
+    name: name.replaceAll('""', '"'),
+    secret: secret.replaceAll('""', '"'),
+  }));
+
 /** The name of PgBouncer's admin console. In pgcm's template, it is also the name of the console's only user. */
 export const CONSOLE = 'pgbouncer';
 
@@ -45,7 +52,7 @@ export function whyNotListed(
 }
 
 /** PgBouncer searches the list as a text. So the list `a, b` also admits a role with the name `a, b`. */
-function isInList(name: string, list: string): boolean {
+export function isInList(name: string, list: string): boolean {
   const plain = (text: string): string => ` ${text.replace(/[\s,]/g, ' ')} `;
   return plain(list).includes(plain(name));
 }

@@ -32,6 +32,7 @@ import { refuseNewer, StoredRecord, whyNewer } from '../stored-record.js';
 import { keys } from '../keys.js';
 import type { Failure } from '../../../../domain/checks/rehearsal.js';
 import { poolFields } from './pool-records.js';
+import { hostRefusals } from './refusals-record.js';
 import { relayState } from './relay-record.js';
 import { proxyRehearsal } from './rehearsal-records.js';
 import { BOUNCER_GONE } from '../../../../domain/checks/inspection.js';
@@ -237,6 +238,7 @@ export const proxyState = new StoredRecord<ProxyState>(
         10,
         'What clients cannot use through PgBouncer, because of its name. Absent if there is nothing.',
       ).optional(),
+      refusals: hostRefusals.optional(),
       public_addresses: list(
         text(64, 'an IP address'),
         10,

@@ -31,7 +31,7 @@ export const untestedCures: Readonly<Record<string, readonly string[]>> = {
     relay-not-set-up relay-uses-processor session-closed session-would-close sessions-carried
     switchover-carries-sessions switchover-holds-sessions
     record-needs-upgrade rehearsal-unanswered replication-login-fails rewound-member-in-doubt
-    route-cannot-change route-misses-primary
+    role-lost-password route-cannot-change route-misses-primary
     route-missing route-stays-unsaved sender-stale several-writers shutdown-cut shutdown-cut-by-slow-disk
     shutdown-cut-by-unlogged shutdown-cut-by-writes shutdown-cut-in-exits slot-copies-not-ready slot-copy-lags
     spare-standby-hangs standby-far-behind standby-sorts-otherwise standbys-unknown summary-bad-record
@@ -53,6 +53,8 @@ export const untestedCures: Readonly<Record<string, readonly string[]>> = {
     primary-is-only-member program-not-copied replay-backlog slots-not-searched spare-standby-broken
     spool-fails spool-waits target-ignores-reloads target-is-primary target-unfit target-unknown
     unlogged-not-searched voter-host-down voter-stalled voters-not-reached webhook-fails`),
+  'the command prints the one that cures': codes(`
+    privileged-roles-unnamed`),
   'it needs Pacemaker': codes(`
     member-away pacemaker-action-failed pacemaker-ban pacemaker-busy pacemaker-instance-blocked
     pacemaker-maintenance pacemaker-node-away pacemaker-node-leaving pacemaker-node-maintenance

@@ -66,6 +66,7 @@ import { levelOf, rowOf } from '../../domain/checks/finding-kinds.js';
 import type { PlacedFinding } from '../../domain/checks/causes.js';
 import { asNotice, weighed, type Finding } from '../../domain/checks/finding.js';
 import { notifyFindings } from '../../domain/checks/notifications.js';
+import { refusedLoginFindings } from '../logins/findings.js';
 import { poolWaitFindings } from '../pool-waits.js';
 import { leftSlotFindings } from '../slots.js';
 
@@ -184,6 +185,7 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     ...absentAddressFindings(facts),
     ...healthCheckFindings(facts),
     ...poolFindings(facts),
+    ...refusedLoginFindings(facts),
     ...poolWaitFindings(facts).map(ofProxy),
     ...oldBouncerFindings(facts),
     ...packetRuleFindings(facts),

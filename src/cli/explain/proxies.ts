@@ -115,6 +115,25 @@ export const proxiesGroup = {
       cure: 'Raise the timeout that the finding names.',
       see: ['connect.md#timeouts-that-count-the-wait'],
     },
+    'role-refused': {
+      means:
+        'Clients have used a role at an endpoint that now refuses it. It is a problem if PostgreSQL would admit the role, and for an hour after its last client.',
+      risk: 'Its new logins fail, as if the password were wrong.',
+      cure: 'Follow the advice in the finding, which depends on the cause.',
+      see: ['troubleshooting.md#a-role-is-refused'],
+    },
+    'role-not-served': {
+      means: 'No host serves a privileged role.',
+      risk: 'None, if its clients connect to PostgreSQL directly.',
+      cure: 'Otherwise name it in the list of their host.',
+      see: ['operations.md#choose-the-roles-that-a-host-serves'],
+    },
+    'database-full': {
+      means: 'A database has all the connections that pgcm allows one service.',
+      risk: 'It refuses further clients. The other databases still have room.',
+      cure: 'End the leak, raise `max_connections`, or set a `CONNECTION LIMIT` of your own.',
+      see: ['troubleshooting.md#a-database-is-full'],
+    },
     'reserved-name': {
       means: 'A role or a database has a name that PgBouncer reserves.',
       risk: 'Clients cannot use it through PgBouncer.',

@@ -107,8 +107,7 @@ describe(`awkward clients (seed ${seed}), in pauses that move them to another se
       for (let done = 0; renews && done < rounds; await delay(random.between(300, 1_100))) {
         // A new proxy renews the pools before it knows the roles' limits.
         if (done >= rounds / 2) await noteLoginRules(bouncer, serverOf(0));
-        if ((await bouncer.renewer.renew(['app', 'crowd_small', 'crowd_shared'], never)).includes('app'))
-          done += 1;
+        done += (await bouncer.renewer.renew(['app'], never)).length;
       }
       for (let round = 1; !renews && round <= rounds; round++) {
         scope = round % 3 === 0 ? ['app', 'crowd_small', 'crowd_shared'] : 'all';

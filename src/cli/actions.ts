@@ -28,7 +28,7 @@ const actionTexts: Readonly<Partial<Record<Topic, Readonly<Record<string, Action
       about:
         'LOCATION is a shared directory, s3://BUCKET/PATH, gs://BUCKET/PATH or azure://ACCOUNT/CONTAINER/PATH. pgcm tests ' +
         'the repository from every member, and then starts the schedule. Without LOCATION, the repository stays the same.',
-      example: 's3://backups/shop --s3-region eu-west-1 --encrypt',
+      example: 's3://backups/shop --s3-region eu-west-1',
       options: ['encrypt', 'storage-endpoint', 's3-region', 'backup-time', 'keep-backups', ...CHANGE],
       rare: [
         'backup-every',
@@ -55,7 +55,7 @@ const actionTexts: Readonly<Partial<Record<Topic, Readonly<Record<string, Action
       about:
         'The kit contains secrets. Run the command as root, and keep the kit in a safe place outside these hosts.',
       example: '> pgcm-kit.json',
-      options: [],
+      options: ['stored'],
     },
     off: {
       summary: 'stop making backups and archiving WAL',

@@ -153,7 +153,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   backup: {
     examples: [
       'pgcm backup setup /mnt/backups',
-      'pgcm backup setup s3://backups/shop --s3-region eu-west-1 --encrypt',
+      'pgcm backup setup s3://backups/shop --s3-region eu-west-1',
       'pgcm backup list',
     ],
     options: ['encrypt', 'storage-endpoint', 's3-region', 'backup-time', 'keep-backups', 'full', 'json'],

@@ -92,7 +92,8 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   },
   ...{
     'verify-folder': '/srv/scratch',
-    encrypt: 'true',
+    encrypt: 'false',
+    stored: 'true',
     'passphrase-file': '/root/passphrase',
     full: 'true',
   },

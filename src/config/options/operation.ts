@@ -1,4 +1,4 @@
-import { duration, list, size, text } from '../kinds.js';
+import { boolean, duration, list, size, text } from '../kinds.js';
 import { moving } from './commands.js';
 import { byCommand, option, toggle, optionalPath, optionalText } from './declare.js';
 
@@ -77,10 +77,17 @@ export const operationOptions = {
     commands: ['backup'],
     explain: 'Sets an option of pgBackRest on all members, such as process-max=8. NAME= removes it.',
   }),
-  encrypt: toggle({
+  encrypt: option({
+    kind: boolean(),
+    default: true,
     commands: ['backup'],
     explain:
-      'Encrypts a new repository, with a passphrase that pgcm chooses. It is in the output of pgcm backup kit.',
+      'Encrypts a new repository, with a passphrase that pgcm chooses and puts into the recovery kit. With --encrypt=false, whoever can read the repository can read all data.',
+  }),
+  stored: toggle({
+    commands: ['backup'],
+    explain:
+      "Confirms that the recovery kit is stored outside the cluster's hosts, and deletes the setup's copy.",
   }),
   'passphrase-file': optionalPath({
     commands: ['backup'],

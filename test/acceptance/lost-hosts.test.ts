@@ -25,7 +25,8 @@ describe('hosts that return after pgcm recover', () => {
     // A renewal right after a recovery would make the application host forget the old etcd.
     await hosts.check('app1', 'systemctl disable --now pgcm-renew.timer');
     await hosts.check('pg01', 'install -d -o postgres -g postgres /mnt/shared/backups');
-    await hosts.check('pg01', 'pgcm backup setup /mnt/shared/backups', patient);
+    // A test reads the heartbeats.
+    await hosts.check('pg01', 'pgcm backup setup /mnt/shared/backups --encrypt=false', patient);
     await sql(hosts, 'app1', 'create table t (round text, n int)');
   });
   after(() => hosts.end());

@@ -31,6 +31,11 @@ describe('the advice about backups and bad pages', () => {
     assert.equal(await hosts.askCopy('latest'), await hosts.sql(ROWS));
 
   it(
+    'a kit that is only on the hosts',
+    cures('kit-not-stored', () => Promise.resolve({ site })),
+  );
+
+  it(
     'a cluster that is not live yet',
     cures('steps-before-going-live', async (t: TestContext) => {
       const receiver = new Receiver();

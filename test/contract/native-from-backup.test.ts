@@ -69,7 +69,8 @@ describe('a new cluster from the backups of an old one', () => {
     for (const role of ['shop', 'fired', 'visitor'])
       await primary.ask(`CREATE ROLE ${role} LOGIN PASSWORD 'x'`);
     await pgcm(primary, 0, 'config', 'set', 'max_wal_size=900TB');
-    await pgcm(primary, 0, 'backup', 'setup', repository, '--verify-every', '0');
+    // The tests read pgcm's own files in the repository.
+    await pgcm(primary, 0, 'backup', 'setup', repository, '--verify-every', '0', '--encrypt=false');
     await pgcm(primary, 0, 'backup', 'now');
     writeFileSync(kit, await pgcm(primary, 0, 'backup', 'kit'));
     await old.member('pg02').crash();

@@ -286,11 +286,11 @@ exec ${binaries}/postgres "$@"`;
   }
 }
 
-export function spawnPgcm(args: readonly string[], { program, path }: NativeMember) {
+export function spawnPgcm(args: readonly string[], { program, path, folder }: NativeMember) {
   return spawn(process.execPath, [program, ...args], {
     ...serverIdentity(),
     stdio: ['ignore', 'pipe', 'pipe'],
-    env: { PATH: path },
+    env: { PATH: path, HOME: folder },
     cwd: '/',
   });
 }

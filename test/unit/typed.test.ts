@@ -186,7 +186,7 @@ describe('the keys and the address of S3', async () => {
       's3-region': 'here',
       ...Object.fromEntries(['s3-profile', 's3-ca-file', 'passphrase-file'].map((name) => [name, ''])),
     };
-    const { options } = await repositoryOf('s3://bucket', config as ConfigOf<'backup'>, undefined);
+    const { options } = await repositoryOf('s3://bucket', { config: config as ConfigOf<'backup'> });
     assert.deepEqual([options['s3-endpoint'], options['storage-port']], ['[fd00::4]', '8333']);
   });
 });

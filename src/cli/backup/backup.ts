@@ -1,19 +1,22 @@
+import { createHash } from 'node:crypto';
 import { getuid } from 'node:process';
-import { describePolicy, type BackupPolicy } from '../../domain/backup/backup.js';
+import { describePolicy, type BackupPolicy, type Repository } from '../../domain/backup/backup.js';
 import { expiryHold } from '../../domain/backup/backup-retention.js';
 import { newsOf } from '../../domain/backup/backup-schedule.js';
-import { PgcmError } from '../../domain/errors.js';
+import { describeError, PgcmError } from '../../domain/errors.js';
 import { oneLine } from '../../domain/one-line.js';
-import { unfinished, proposalIn } from '../../domain/operations/operation.js';
+import { unfinished, proposalIn, type Operation } from '../../domain/operations/operation.js';
 import { EMPTY_SPEC, without, type Spec } from '../../domain/operations/spec.js';
 import { currentSecrets } from '../../setup/follow-version.js';
 import { System } from '../../setup/system.js';
+import { writeDurably } from '../../util/files/durable-write.js';
+import { removeFile } from '../../util/files/folders.js';
 import { ask, lineOf, watchJobs } from './ask.js';
 import { outstandingJob } from './wait.js';
-import { kitText } from './kit.js';
+import { handedKit, kitText } from './kit.js';
 import { listJson, listText } from './list.js';
 import { scheduleOf } from './policy.js';
-import { repositoryOf } from './repository.js';
+import { passphraseOf, repositoryOf } from './repository.js';
 import { plainLocation } from './storage.js';
 import type { Command, CommandContext } from '../context.js';
 import {
@@ -69,7 +72,6 @@ export function policyOf(spec: Spec | undefined): BackupPolicy {
 }
 
 const NEED_LOCATION = [
-  'encrypt',
   'passphrase-file',
   's3-credentials-file',
   'storage-credentials-file',
@@ -84,24 +86,36 @@ async function setup(given: Given): Promise<number> {
   const store = backupStoreOf(etcd);
   const location = words[0] === undefined ? policyOf(spec).location : plainLocation(words[0]);
   const schedule = scheduleOf(config, spec.backup, new Date());
-  const before =
-    spec.backup?.location === location
-      ? await store.repository(spec.backup.repository, signal).catch(() => undefined)
-      : undefined;
-  if (words[0] === undefined && NEED_LOCATION.some((name) => Boolean(config[name])))
+  const stored = (id: string): Promise<Repository | undefined> =>
+    store.repository(id, signal).catch(() => undefined);
+  const inUse = spec.backup && (await stored(spec.backup.repository));
+  const before = spec.backup?.location === location ? inUse : undefined;
+  const namesAccess = context.flags?.has('encrypt') || NEED_LOCATION.some((name) => Boolean(config[name]));
+  if (words[0] === undefined && namesAccess)
     throw new PgcmError(
       'usage',
       `to change how pgcm reaches the repository, name it: pgcm backup setup ${location}`,
     );
+  const earlier = {
+    same: before,
+    attempted: await stored(attemptId(location)),
+    wasEncrypted: spec.backup !== undefined && (inUse === undefined || passphraseOf(inUse) !== undefined),
+  };
   const repository =
-    words[0] === undefined && before !== undefined ? before : await repositoryOf(location, config, before);
+    words[0] === undefined && before !== undefined ? before : await repositoryOf(location, context, earlier);
+  const isEncrypted = passphraseOf(repository) !== undefined;
+  const isKitUnconfirmed = repository === before ? spec.backup?.isKitUnconfirmed : isEncrypted || undefined;
   const goesOn = spec.backup?.isOn === true && spec.backup.repository === repository.id;
   const onSince = goesOn ? spec.backup.onSince : new Date().toISOString();
-  const backup = { ...schedule, location, repository: repository.id, isOn: true, onSince };
+  const backup = { ...schedule, location, repository: repository.id, isOn: true, onSince, isKitUnconfirmed };
   const settings = without(spec.settings, ['archive_mode', 'archive_command']);
   const say = (text: string): unknown => (config.json ? context.stderr : stdout).write(text);
-  say(`Backups ${oneLine(describePolicy(backup))}.\n`);
+  say(
+    `Backups ${oneLine(describePolicy(backup))}.\nThe repository is ${isEncrypted ? '' : 'not '}encrypted.\n`,
+  );
   await store.putRepository(repository, signal);
+  if (isEncrypted && repository !== before && earlier.attempted === undefined && !config['dry-run'])
+    await store.putRepository({ ...repository, id: attemptId(location) }, signal);
   const status = await request(context, given, {
     kind: 'backup-setup',
     summary: 'backup setup',
@@ -112,24 +126,55 @@ async function setup(given: Given): Promise<number> {
     proposal: { ...spec, settings, backup },
   });
   const after = await given.coordination.read(signal);
-  const inUse = [after.spec, ...unfinished(after.operations).map(proposalIn)];
+  const isStored = after.spec?.backup?.repository === repository.id;
+  const mayBePrepared =
+    earlier.attempted !== undefined || after.operations?.some((one) => hasPrepared(one, repository));
+  const wanted = [after.spec, ...unfinished(after.operations).map(proposalIn)];
   await store.keepOnly(
-    inUse.flatMap((one) => one?.backup?.repository ?? []),
+    [
+      ...wanted.flatMap((one) => one?.backup?.repository ?? []),
+      ...(mayBePrepared && !isStored ? [attemptId(location)] : []),
+    ],
     signal,
   );
   const hold = expiryHold(after);
   if (status === 0 && hold !== undefined) say(`Note: ${hold.text}\n`);
-  if (status === 0 && !config['dry-run'] && repository !== before) say(KEEP_THE_KIT);
+  if (isStored && repository !== before) {
+    if (status === 0) say('\nThe first backup begins now. To watch it, run: pgcm backup list\n');
+    say(await handOver(repository, backup, signal));
+  }
   return status;
 }
 
-const KEEP_THE_KIT = `
-The first backup begins now. To watch it, run: pgcm backup list
+/** A setup can fail after it has prepared the repository. Under this id, the next attempt finds the passphrase of those files. */
+const attemptId = (location: string): string =>
+  `tried-${createHash('sha256').update(location).digest('hex').slice(0, 8)}`;
 
-If all hosts are lost, you need the recovery kit to get the data back. It has the
-repository's keys and passphrase. Save it now, in a safe place outside these hosts:
-  pgcm backup kit > pgcm-kit.json
+const hasPrepared = (one: Operation, { id }: Repository): boolean =>
+  !one.isDryRun &&
+  proposalIn(one)?.backup?.repository === id &&
+  (one.kind !== 'backup-setup' || (one.phase === 'clean' && one.failure === ''));
+
+async function kitOf(repository: Repository, policy: BackupPolicy, signal: AbortSignal): Promise<string> {
+  const secrets = getuid?.() === 0 ? await currentSecrets(new System(signal)) : undefined;
+  return kitText({ repository, policy, secrets });
+}
+
+/** The kit goes into a private file, because the output of a setup ends up in logs. @returns what to do with it */
+async function handOver(repository: Repository, policy: BackupPolicy, signal: AbortSignal): Promise<string> {
+  let first: string;
+  try {
+    await writeDurably(handedKit(policy), await kitOf(repository, policy, signal));
+    first = `Copy this file to a safe place outside these hosts:\n  ${oneLine(handedKit(policy))}`;
+  } catch (error) {
+    first = `pgcm could not write it: ${oneLine(describeError(error))}\nSave it in a safe place outside these hosts:\n  pgcm backup kit > pgcm-kit.json`;
+  }
+  return `
+If all hosts are lost, you need the recovery kit to get the data back. It has the repository's keys and passphrase.
+${first}
+Then run: pgcm backup kit --stored
 `;
+}
 
 async function off(given: Given): Promise<number> {
   const { context, spec } = given;
@@ -207,12 +252,32 @@ function list({ context: { config, stdout }, known, spec }: Given): Promise<numb
   return Promise.resolve(0);
 }
 
-async function kit({ context: { signal, stdout }, etcd, spec }: Given): Promise<number> {
+async function kit(given: Given): Promise<number> {
+  const { context, etcd, spec } = given;
+  const { config, flags, signal, stdout } = context;
   const policy = policyOf(spec);
-  const repository = await backupStoreOf(etcd).repository(policy.repository, signal);
-  const secrets = getuid?.() === 0 ? await currentSecrets(new System(signal)) : undefined;
+  // In a configuration file, this option would confirm every future kit.
+  if (config.stored && flags?.has('stored') === true) return confirmKit(given, policy);
+  const text = await kitOf(await backupStoreOf(etcd).repository(policy.repository, signal), policy, signal);
   // The shell has created the file with the usual permissions, which let everybody read it.
   stdout.makePrivate?.();
-  stdout.write(kitText({ repository, policy, secrets }));
+  stdout.write(text);
   return 0;
+}
+
+async function confirmKit(given: Given, policy: BackupPolicy): Promise<number> {
+  const { context, spec } = given;
+  const status =
+    policy.isKitUnconfirmed === true
+      ? await request(context, given, {
+          kind: 'configure',
+          summary: 'backup kit --stored',
+          isForced: context.config.force,
+          restartsFor: 'none',
+          switchoverOptions: {},
+          proposal: { ...spec, backup: { ...policy, isKitUnconfirmed: undefined } },
+        })
+      : done(given, 'the recovery kit needs no further confirmation', '');
+  if (status === 0 && !context.config['dry-run']) await removeFile(handedKit(policy));
+  return status;
 }

@@ -1,3 +1,5 @@
+import { homedir } from 'node:os';
+import { join } from 'node:path';
 import { z } from 'zod';
 import { KEY_FILE, type BackupPolicy, type Repository } from '../../domain/backup/backup.js';
 import { PgcmError } from '../../domain/errors.js';
@@ -24,7 +26,11 @@ const kit = z.object({
 });
 
 export const kitText = (value: Kit): string =>
-  `${JSON.stringify({ pgcm_recovery_kit: KEY_FILE in value.repository.options ? FORMAT : 1, ...z.encode(kit, value) }, undefined, 2)}\n`;
+  `${JSON.stringify({ pgcm_recovery_kit: KEY_FILE in value.repository.options ? FORMAT : 1, ...z.encode(kit, { ...value, policy: { ...value.policy, isKitUnconfirmed: undefined } }) }, undefined, 2)}\n`;
+
+/** Where the setup leaves the kit. The id keeps it from replacing that of an earlier repository. */
+export const handedKit = ({ repository }: BackupPolicy): string =>
+  join(homedir(), `pgcm-kit-${repository}.json`);
 
 /** @throws PgcmError `usage`. The message quotes nothing, because the file has secrets. */
 export async function readKit(path: string): Promise<Kit> {

@@ -1,33 +1,47 @@
 import { randomBytes } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { ConfigOf } from '../../config/options.js';
 import type { Repository } from '../../domain/backup/backup.js';
 import { PgcmError } from '../../domain/errors.js';
 import { readUserText, SMALL_FILE } from '../../util/files/user-file.js';
+import type { CommandContext } from '../context.js';
 import { requireLines, storageAt } from './storage.js';
-
-type Config = ConfigOf<'backup'>;
 
 const wrong = (why: string): PgcmError => new PgcmError('usage', why);
 
 const read = (path: string): Promise<string> => readUserText(path, { limit: SMALL_FILE });
 
+export const passphraseOf = (repository: Repository | undefined): string | undefined =>
+  repository?.options['cipher-pass'];
+
+export interface EarlierSetups {
+  /** The repository in use, if it is at the same location. It stays as it is, encrypted or not, unless a flag says otherwise. */
+  readonly same?: Repository | undefined;
+  /** That of a setup which has failed after it had prepared this location. */
+  readonly attempted?: Repository | undefined;
+  /** Whether the repository in use is encrypted, or may be. */
+  readonly wasEncrypted?: boolean;
+}
+
 /**
  * The repository that `pgcm backup setup LOCATION` describes. Secrets come from files and variables, never from flags.
- * @param before the repository at the same location. Its passphrase stays, unless the command names another.
  * @throws PgcmError `usage`
  */
 export async function repositoryOf(
   location: string,
-  config: Config,
-  before: Repository | undefined,
+  { config, flags }: Pick<CommandContext<'backup'>, 'config' | 'flags'>,
+  { same: before, attempted, wasEncrypted = false }: EarlierSetups = {},
 ): Promise<Repository> {
   const { options: place, authority } = await storageAt(location, config);
   const file = config['passphrase-file'];
   const given = file === '' ? undefined : (await read(file)).trim();
   if (given === '') throw wrong(`${file} is empty`);
-  const passphrase =
-    given ?? before?.options['cipher-pass'] ?? (config.encrypt ? randomBytes(32).toString('hex') : undefined);
+  const isAsked = flags?.has('encrypt') === true;
+  if (given !== undefined && isAsked && !config.encrypt)
+    throw wrong('give either --encrypt=false or --passphrase-file, not both');
+  // An option in a file or a variable must not end the encryption.
+  const encrypts = isAsked ? config.encrypt : wasEncrypted || (before === undefined && config.encrypt);
+  const known = passphraseOf(before) ?? passphraseOf(attempted);
+  const passphrase = given ?? (encrypts ? (known ?? randomBytes(32).toString('hex')) : undefined);
   const options = {
     ...place,
     ...(passphrase !== undefined && { 'cipher-type': 'aes-256-cbc', 'cipher-pass': passphrase }),

@@ -77,9 +77,10 @@ export function backupStanding(
 ): BackupStanding {
   const { spec, reports } = known;
   const kept = spec?.restored && unprefixed(ofBackups('data-kept-from-restore', spec.restored.keeper));
+  const kit = spec?.backup?.isKitUnconfirmed === true ? ofBackups('kit-not-stored', []) : undefined;
   if (spec?.backup?.isOn !== true) {
     const isNative = reports.length > 0 && reports.every(({ obeys }) => obeys);
-    const notes = notesOf(isNative ? ofBackups('backups-are-off', []) : undefined, kept);
+    const notes = notesOf(isNative ? ofBackups('backups-are-off', []) : undefined, kept, kit);
     return { problems: [], notes, picture: undefined };
   }
   const news = newsOf(known);
@@ -114,7 +115,7 @@ export function backupStanding(
       ...problemsOf(spec.backup, news, present, isBackingUp),
       ...forgottenHold(lastingHold(known), spec.backup, present - Date.parse(news.state?.heldSince ?? '')),
     ],
-    notes: notesOf(kept, expiryHold(known), spared, clocks),
+    notes: notesOf(kept, expiryHold(known), spared, clocks, kit),
     picture,
   };
 }

@@ -28,6 +28,8 @@ export interface BackupPolicy {
   readonly onSince?: string | undefined;
   /** True while `keep` comes from a recovery kit, which may be outdated. Nothing expires then. */
   readonly isKeepUnconfirmed?: boolean | undefined;
+  /** True from the setup of an encrypted repository until the administrator confirms that its kit is safe. */
+  readonly isKitUnconfirmed?: boolean | undefined;
   /** The administrator's options for pgBackRest. They replace pgcm's defaults. */
   readonly toolOptions?: ToolOptions | undefined;
 }

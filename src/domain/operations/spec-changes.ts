@@ -9,6 +9,7 @@ function valuesOf(spec: Spec, members: readonly string[]): ReadonlyMap<string, s
   if (spec.syncStandbys !== undefined) values.set('sync-standbys', String(spec.syncStandbys));
   if (spec.silenceTimeout !== undefined) values.set('silence-timeout', formatDuration(spec.silenceTimeout));
   if (spec.backup !== undefined) values.set('backups', describePolicy(spec.backup));
+  if (spec.backup?.isKitUnconfirmed === true) values.set('recovery kit', 'not stored elsewhere');
   if (spec.restored !== undefined)
     values.set('data kept from before a restore', `on ${spec.restored.keeper}, since ${spec.restored.at}`);
   if (spec.upgraded !== undefined) {

@@ -10,6 +10,7 @@ import {
   type OwnFileName,
   withProposed,
 } from '../../adapters/pgbackrest/pgbackrest.js';
+import { PgBackRestError } from '../../adapters/pgbackrest/errors.js';
 import type { OperationOf } from '../../domain/operations/operation.js';
 
 export interface ProbeParts {
@@ -64,7 +65,13 @@ async function writeProbe(probe: Probe): Promise<void> {
   const { options, tool, operation, signal } = probe;
   const { id, isForced, proposal } = operation;
   if (proposal?.backup?.toolOptions !== undefined) await tool.checkOptions(signal);
-  const owner = await ownerOf(probe);
+  const owner = await ownerOf(probe).catch((error: unknown) => {
+    if (!(error instanceof PgBackRestError) || !error.isUndecryptable) throw error;
+    throw new PgcmError(
+      'refused',
+      'the repository has files that this passphrase does not open. Give theirs with --passphrase-file (cipher-pass in their kit), add --encrypt=false if they have none, or choose an empty directory or path',
+    );
+  });
   const isClone = proposal?.settings[CLONE_SETTING] !== undefined;
   if (isClone && owner !== 'nobody' && (await tool.place()) !== (await new PgBackRest(options).place()))
     throw new PgcmError(

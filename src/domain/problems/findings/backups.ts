@@ -40,6 +40,7 @@ export const ofBackups = findings({
     'expiry-held-by-restore': () => ['no backup expires while a restore runs'],
     'expiry-held-by-upgrade': () => ['no backup expires while the upgrade is unfinished. To end that, run: pgcm upgrade --finish'],
     'expiry-held-by-kit': (v: { keep: string }) => [`no backup expires until you confirm or change the retention from the recovery kit. Run: pgcm backup setup --keep-backups ${v.keep}`],
+    'kit-not-stored': () => ['the backups are encrypted, so without the recovery kit they are lost with these hosts. Once you have stored it elsewhere, run: pgcm backup kit --stored'],
     'expiry-hold-forgotten': (v: { age: Milliseconds; hold: string; keep: string }) => [`old backups were due to expire ${ago(v.age)}, but pgcm waits for your decision, and the repository grows`,
       `run: ${ENDS_HOLD[v.hold] ?? `pgcm backup setup --keep-backups ${v.keep}`}`],
   },

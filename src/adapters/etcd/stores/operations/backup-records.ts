@@ -52,6 +52,9 @@ export const backupPolicy = sparse(
     is_keep_unconfirmed: flag(
       'True while `keep` comes from a recovery kit. Nothing expires then. Otherwise omitted.',
     ).optional(),
+    is_kit_unconfirmed: flag(
+      'True for an encrypted repository, until `pgcm backup kit --stored`. Otherwise omitted.',
+    ).optional(),
     tool_options: z
       .record(z.string().regex(/^[a-z0-9-]+$/), z.string().regex(TOOL_VALUE))
       .optional()

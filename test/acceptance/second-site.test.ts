@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { tokensIn, type ReadmeHost } from '../../playground/hosts/installed.js';
+import { parseSite } from '../../src/operations/backup/site-record.js';
 import { eventually } from '../support/eventually.js';
 import { databaseHosts, primaryOf, sql, Writers } from './installed-cluster.js';
 import { addInstalledHost, bootReadmeCluster } from './readme-disks.js';
@@ -56,7 +57,7 @@ describe('a clone and a second site', () => {
     for (const note of [
       /subscriptions.*: orders in app/,
       /foreign servers.*: billing in app/,
-      /these roles: app$/m,
+      /new passwords for these roles: app$/m,
     ])
       assert.match(said, note);
     assert.equal(await asApp('stage1', 'select count(*) > 0 from written_on_app1'), 't');
@@ -64,9 +65,9 @@ describe('a clone and a second site', () => {
     assert.doesNotMatch(await asPostgres('stage1', 'show archive_command'), /pgbackrest/);
     const secrets = await run(
       'pg01',
-      `sed -nE 's/.*"(cipher-pass|standby|proxy)": "(.*)".*/\\2/p' /mnt/shared/kit.json; sed -n 3p /etc/pgcm/join/ca.key`,
+      `sed -nE 's/.*"(cipher-pass|standby|proxy|app)": "(.*)".*/\\2/p' /mnt/shared/kit.json; sed -n 3p /etc/pgcm/join/ca.key`,
     );
-    assert.equal(secrets.trim().split('\n').length, 4);
+    assert.equal(secrets.trim().split('\n').length, 5);
     assert.equal(
       await run('stage1', 'grep -rlFf - /etc/pgcm /etc/pgbouncer /var/lib/pgcm* || [ $? = 1 ]', secrets),
       '',
@@ -76,7 +77,12 @@ describe('a clone and a second site', () => {
       'install -d -o postgres /var/tmp/own && pgcm backup setup /var/tmp/own --verify-every 0 && pgcm backup now',
     );
     await run('stage1', 'cp -a /var/tmp/own /var/tmp/other && pgcm backup setup --keep-backups 3');
-    await fails('stage1', 'pgcm backup setup /var/tmp/other', /is a clone/);
+    await run('stage1', `sed -n 's/^repo1-cipher-pass=//p' /var/lib/pgcm/pgbackrest.conf >/root/passphrase`);
+    await fails(
+      'stage1',
+      'pgcm backup setup /var/tmp/other --passphrase-file /root/passphrase',
+      /is a clone/,
+    );
   });
 
   it('a refresh gives the clone newer data, and keeps its CA, its login and its backups', async () => {
@@ -164,7 +170,11 @@ describe('a clone and a second site', () => {
     const config = '/var/lib/pgcm/pgbackrest.conf';
     const read = `PGBACKREST_CIPHER_PASS=$(sed -n 's/^repo1-cipher-pass=//p' ${config}) pgbackrest --config=${config} repo-get pgcm-site.json`;
     const hash = await asPostgres('far1', `SELECT rolpassword FROM pg_authid WHERE rolname = 'replicator'`);
-    const isComplete = (text: string): boolean => text.includes('missingFiles') && text.includes(hash);
+    const roles = await asPostgres('far1', `SELECT count(*) FROM pg_authid WHERE rolname !~ '^pg_'`);
+    const isComplete = (text: string): boolean =>
+      text.includes('missingFiles') &&
+      text.includes(hash) &&
+      parseSite(text)?.roles?.all.length === Number(roles);
     await eventually(async () => isComplete(await run('far1', read)), { limit: 120_000, every: 1_000 });
     const stored = () => run('far1', `ls ${REPOSITORY}/backup/pgcm; md5sum ${REPOSITORY}/pgcm-site.json`);
     const before = await stored();

@@ -18,11 +18,7 @@ it("a clone turns off the jobs of pg_cron, also in a read-only database, and lea
   };
   await query(`CREATE EXTENSION pg_cron; SELECT cron.schedule('0 0 1 1 *', 'SELECT'); CREATE TABLE job AS SELECT true AS active;
     ALTER DATABASE postgres SET default_transaction_read_only = on`);
-  const notes = await detachDatabases(
-    { standbyUser: 'replicator', standbyPassword: 'x' },
-    { query },
-    t.signal,
-  );
+  const notes = await detachDatabases({ query }, t.signal);
   assert.match(notes.join('\n'), /scheduled jobs of: pg_cron in postgres/);
   assert.deepEqual(await query('SELECT c.active AS cron, j.active AS own FROM cron.job c, public.job j'), [
     { cron: false, own: true },

@@ -8,6 +8,7 @@ import type { CommandContext } from '../../src/cli/context.js';
 import { run } from '../../src/cli/run.js';
 import { NO_ARCHIVE } from '../../src/domain/backup/backup.js';
 import { newSecrets, writeSecrets } from '../../src/setup/certificates/cluster-secrets.js';
+import { isScramHashOf } from '../../src/util/crypto/scram.js';
 import { eventually } from '../support/eventually.js';
 import { forever } from './etcd-support.js';
 import { NativeCluster } from './native-cluster.js';
@@ -18,7 +19,7 @@ import { SetupHost } from './setup-host.js';
 becomeServerUser();
 
 const ROWS = `SELECT string_agg(name, ', ' ORDER BY name) FROM t`;
-const HASHES = `SELECT string_agg(rolpassword, ' ' ORDER BY rolname) FROM pg_authid WHERE rolname IN ('replicator', 'Shop')`;
+const HASHES = `SELECT string_agg(rolpassword, ' ' ORDER BY rolname) FROM pg_authid WHERE rolname IN ('replicator', 'Shop', 'tester')`;
 const PASSPHRASE = 'only-production-has-this';
 const patiently = { limit: 90_000, every: 50 };
 
@@ -122,12 +123,24 @@ describe('the refresh of a clone', () => {
     clone.start();
     await staging.primary();
     await clone.ask(`INSERT INTO t VALUES ('staging')`);
-    await clone.ask(`ALTER ROLE "Shop" PASSWORD 'of staging'`);
+    await clone.ask(`CREATE ROLE tester LOGIN PASSWORD 'of staging'`);
   });
   after(async () => {
     await Promise.all([source.remove(), staging.remove()]);
     folder.remove();
   });
+
+  async function assertNewPassword(role: string): Promise<void> {
+    const lines = readFileSync(join(clone.state, 'clone-passwords'), 'utf8').split('\n');
+    const password = lines.findLast((line) => line.startsWith(`${role}:`))?.slice(role.length + 1);
+    const hash = String(await clone.ask(`SELECT rolpassword FROM pg_authid WHERE rolname = '${role}'`));
+    assert.deepEqual(
+      [isScramHashOf(password ?? '', hash), isScramHashOf('of production', hash)],
+      [true, false],
+    );
+  }
+
+  it('begins with new passwords', () => assertNewPassword('Shop'));
 
   it('is refused in production, even with --force', async () => {
     assert.match(await refresh(production, ['--force']), /^1 .*not marked as a clone/s);
@@ -175,6 +188,7 @@ describe('the refresh of a clone', () => {
     );
     await assertRows('first');
     assert.equal(await clone.ask(HASHES), hashes);
+    await assertNewPassword('later');
     assert.equal(await clone.ask('SELECT subslotname IS NULL FROM pg_subscription'), true);
     assert.equal(await clone.ask(`SELECT to_regrole('pgcm_proxy') IS NOT NULL`), true);
     await eventually(async () => (await clone.ask('SHOW archive_command')) === NO_ARCHIVE, patiently);

@@ -32,7 +32,7 @@ for (const [what, subslotname] of [
       'ALTER DATABASE "old ""shop" ALLOW_CONNECTIONS false; ALTER DATABASE postgres SET default_transaction_read_only = on',
     );
     await (what === 'a clone'
-      ? detachDatabases({ standbyUser: 'replicator', standbyPassword: 'x' }, { query }, t.signal)
+      ? detachDatabases({ query }, t.signal)
       : disableSubscriptions({ query }, t.signal));
     assert.deepEqual(await query(SUBSCRIPTION), [{ datallowconn: false, subenabled: false, subslotname }]);
     assert.deepEqual(await query('SELECT datname FROM pg_database WHERE NOT datallowconn ORDER BY 1'), [

@@ -8,6 +8,8 @@ import { sourceKit, type SourceConfig } from './source.js';
 import { firstTarget, targetInWords } from './target.js';
 import { backupStoreOf } from '../../daemons/parts.js';
 import { EtcdNotifyStore } from '../../adapters/etcd/stores/operations/notify-store.js';
+import { EtcdLoginStore } from '../../adapters/etcd/stores/hosts/login-store.js';
+import { isDenied } from '../../adapters/etcd/client/failure.js';
 import { FollowerTakeover } from '../../operations/follower/take-over.js';
 import type { TakeoverSource } from '../../operations/follower/takeover-plan.js';
 import { PgcmError } from '../../domain/errors.js';
@@ -57,12 +59,17 @@ export async function restore(
   await (takeover?.run(signal) ?? restoreFirstMember(options, state, source, signal)).finally(() =>
     steps.end(),
   );
-  const { control, spec, notes } = await describeFirstMember(options, source.policy, signal);
+  const { control, spec, notes, hostLists } = await describeFirstMember(options, source.policy, signal);
   const store = backupStoreOf(etcd);
   if (spec.backup !== undefined) {
     await store.putRepository(source.repository, signal);
     await new EtcdNotifyStore(etcd, store).noteRestore(signal);
   }
+  if (hostLists !== undefined)
+    await new EtcdLoginStore(etcd).inherit(hostLists, signal).catch((error: unknown) => {
+      // A cluster that is set up by hand has no roles for its hosts, and no right on these keys.
+      if (!isDenied(error)) throw error;
+    });
   await store.putFirstSpec(spec, signal);
   for (const note of notes) say(note);
   return { system: control.systemIdentifier, timeline: control.timeline, position: control.checkpoint };

@@ -65,7 +65,7 @@ export const run: Command<'roles'> = async ({ config, words = [], signal, stdout
 };
 
 const listOf = ({ serves }: HostLogin): string =>
-  oneLine(serves.map((role) => (role === ORDINARY ? 'all ordinary roles' : role)).join(', '));
+  oneLine(serves.map((role) => (role === ORDINARY ? 'all ordinary roles' : role)).join(', ')) || 'no roles';
 
 function overview(logins: readonly HostLogin[]): string {
   const row = (login: HostLogin): readonly string[] => {

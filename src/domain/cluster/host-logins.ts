@@ -36,6 +36,20 @@ export interface HostLogins {
   readonly isSharedClosed: boolean;
 }
 
+/** The part of a host's role that comes from its name. */
+export const hostLabelOf = (name: string): string => name.toLowerCase().replace(/\W/g, '_').slice(0, 36);
+
+export const hostLabelIn = (role: string): string => role.slice('pgcm_host_'.length, role.lastIndexOf('_'));
+
+/** What the hosts of a lost cluster have served, by `hostLabelOf`. A cluster from its backups has this if any was restricted. */
+export type HostLists = readonly { readonly host: string; readonly serves: readonly string[] }[];
+
+/** The list of a host for which nobody has named one. A stranger may replace a restricted application host. */
+export function firstList(kind: HostKind, name: string, inherited: HostLists | undefined): readonly string[] {
+  const old = inherited?.find(({ host }) => host === hostLabelOf(name));
+  return old?.serves ?? (inherited !== undefined && kind === 'app' ? [] : [ORDINARY]);
+}
+
 export const isServed = (serves: readonly string[], role: string, isPrivileged: boolean): boolean =>
   (role !== ORDINARY && serves.includes(role)) || (!isPrivileged && serves.includes(ORDINARY));
 

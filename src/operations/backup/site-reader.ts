@@ -9,6 +9,7 @@ import { findPostmaster } from '../../adapters/postgres/process/processes.js';
 import { quoteText, type Settings } from '../../adapters/postgres/settings/settings.js';
 import { withAnyConnection } from '../../adapters/postgres/client/kept-connection.js';
 import { LOGIN_HASH } from '../../adapters/postgres/data/login-hash.js';
+import { readRoles, type RoleState } from '../../adapters/postgres/roles/role-states.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -29,13 +30,18 @@ interface StartValues {
   readonly settings: Settings;
 }
 
+type RecordedLogins = Pick<Site, 'hashes' | 'roles'>;
+
+/** About 10,000 roles. No release reads a record of more than 4 MB, and the access rules must stay readable. */
+const MOST_ROLE_BYTES = 3_000_000;
+
 /** Makes the record of the site. Most calls only read a few files. */
 export class SiteReader {
   readonly #options: ServerOptions;
   readonly #host: HostFacts;
   #startValues: StartValues | undefined;
   #valid: RuleFiles | undefined;
-  #hashes: { readonly at: Milliseconds; readonly values: Site['hashes'] } | undefined;
+  #logins: { readonly at: Milliseconds; readonly values: RecordedLogins } | undefined;
 
   constructor(options: ServerOptions, host: HostFacts) {
     this.#options = options;
@@ -53,7 +59,7 @@ export class SiteReader {
       settings,
       config: await openedValues(this.#options, spec.settings),
       missingFiles,
-      hashes: await this.#readHashes(signal),
+      ...(await this.#readLogins(signal)),
       bouncer: await bouncer(signal),
       pools: spec.pools,
     });
@@ -72,19 +78,30 @@ export class SiteReader {
     );
   }
 
-  async #readHashes(signal: AbortSignal): Promise<Site['hashes']> {
-    if (this.#hashes === undefined || monotonic() - this.#hashes.at >= superviseRounds.passwords) {
+  async #readLogins(signal: AbortSignal): Promise<RecordedLogins> {
+    if (this.#logins === undefined || monotonic() - this.#logins.at >= superviseRounds.passwords) {
       const { local, standbyUser } = this.#options;
       const sql = `SELECT rolname, ${LOGIN_HASH} AS hash FROM pg_authid
         WHERE rolname IN (${quoteText(standbyUser)}, 'pgcm_proxy') ORDER BY 1`;
-      const values = await withAnyConnection(local, signal, (connection) => connection.query(sql)).then(
-        (rows) => Object.fromEntries(rows.map(({ rolname, hash }) => [textOf(rolname), textOf(hash)])),
+      const values = await withAnyConnection(local, signal, async (connection) => {
+        const rows = await connection.query(sql);
+        const hashes = Object.fromEntries(rows.map(({ rolname, hash }) => [textOf(rolname), textOf(hash)]));
+        return { hashes, roles: this.#dated(new Date(), await readRoles(connection)) };
+      })
         // A refused login has its own finding, and must not keep the rest of the record from being saved.
-        () => this.#hashes?.values,
-      );
-      this.#hashes = { at: monotonic(), values };
+        .catch(() => this.#logins?.values ?? {});
+      this.#logins = { at: monotonic(), values };
     }
-    return this.#hashes.values;
+    return this.#logins.values;
+  }
+
+  /** The time stays while the roles do, so that an idle cluster does not rewrite the record. */
+  #dated(now: Date, all: readonly RoleState[]): Site['roles'] {
+    const known = this.#logins?.values.roles;
+    if (isDeepStrictEqual(known?.all, all)) return known;
+    return Buffer.byteLength(JSON.stringify(all)) > MOST_ROLE_BYTES
+      ? undefined
+      : { since: now.toISOString(), all };
   }
 
   async #readStartValues(signal: AbortSignal): Promise<StartValues> {

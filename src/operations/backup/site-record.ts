@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { inheritance } from '../../adapters/postgres/data/inheritance.js';
+import { roleState } from '../../adapters/postgres/roles/role-states.js';
 import { unlessThrown } from '../../util/outcomes.js';
 
 /** The record of the site has what a new cluster needs, and a backup lacks or has only in an older state. */
@@ -30,6 +31,8 @@ const siteRecord = inheritance
     config: z.record(z.string().regex(/^[\w.]+$/), z.string()).optional(),
     /** The libraries, locales and dictionaries that the primary lacks itself: see `missingFilesIn`. Omitted while they are unknown. */
     missingFiles: z.array(z.string()).readonly().optional(),
+    /** The primary's roles, and when it has first seen them so. Releases up to 0.7.0 do not record them. */
+    roles: z.object({ since: z.iso.datetime(), all: z.array(roleState).readonly() }).optional(),
   });
 
 export type Site = z.infer<typeof siteRecord>;

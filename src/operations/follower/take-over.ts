@@ -21,6 +21,8 @@ import { closedDatabases } from '../restore/databases.js';
 import { endFetching } from '../restore/fetching.js';
 import { configureMember, prepareRoles, siteIn } from '../restore/first-member.js';
 import { withLoadableLibraries } from '../restore/libraries.js';
+import { inheritRoles } from '../restore/logins/first-roles.js';
+import { recordedAfter } from '../restore/logins/present-roles.js';
 import { disableSubscriptions } from '../restore/logical.js';
 import { TIMELINES_AHEAD } from '../restore/member-data.js';
 import { endOfReplay, steerTimeline, targetSettings } from '../restore/recover.js';
@@ -114,10 +116,16 @@ export class FollowerTakeover {
     const { settings, warnings } = await this.#promote(plan, signal);
     const reached = await endOfReplay(server, signal);
     await this.#requireReached(plan, reached, signal);
+    const old = siteIn(await files.site(), this.#source);
+    const { target, isAsReplayed } = this.#source;
+    const end = target.kind === 'time' ? target.time : undefined;
+    const last = end !== undefined || isAsReplayed ? recordedAfter(old.site, end) : undefined;
+    const roles = await inheritRoles(options, server, last, signal);
     const notes = [
       await this.#describeLastCommit(),
       ...describeLeftOut(plan, reached),
       ...warnings,
+      ...roles.notes,
       ...(await closedDatabases(server, signal)),
       ...(await disableSubscriptions(server, signal)),
     ];
@@ -137,12 +145,12 @@ export class FollowerTakeover {
       await readFile(join(server.data, SAVED_SETTINGS)),
     );
     await writeSettings(server.data, { restore_command: undefined, recovery_target_timeline: undefined });
-    const old = siteIn(await files.site(), this.#source);
     const found = {
       ...old,
       settings,
       warnings: notes,
       config: old.site?.config,
+      hostLists: roles.hostLists,
       lacksRepository: whyNoBackups !== undefined,
     };
     await configureMember(options, server.data, this.#source, found, signal);

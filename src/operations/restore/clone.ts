@@ -1,14 +1,15 @@
 import { Pauses } from '../../adapters/postgres/archive/archive-pauses.js';
 import { CREATE_CLIENTS_FUNCTION } from '../../adapters/postgres/client/clients.js';
-import { textOf, type Row } from '../../adapters/postgres/client/connection.js';
+import { textOf } from '../../adapters/postgres/client/connection.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
-import { quoteText, writeSettings, type Settings } from '../../adapters/postgres/settings/settings.js';
+import { writeSettings, type Settings } from '../../adapters/postgres/settings/settings.js';
 import { whileOpen } from './databases.js';
 import type { SeparateServer } from './separate-server.js';
 import { without } from '../../domain/operations/spec.js';
 import { CLONE_SETTING, NO_ARCHIVE } from '../../domain/backup/backup.js';
-import { HOST_ROLE } from '../../domain/cluster/host-logins.js';
+import { PROXY_ROLE } from '../../domain/cluster/host-logins.js';
+import type { RoleState } from '../../adapters/postgres/roles/role-states.js';
 
 /** Keeps a clone from acting as the cluster that it is a copy of. Each function returns what the administrator must know. */
 
@@ -25,10 +26,6 @@ const SUBSCRIPTIONS = `SELECT format('ALTER SUBSCRIPTION %I DISABLE; ALTER SUBSC
 
 const DATABASES = 'SELECT datname::text AS name FROM pg_database WHERE datconnlimit <> -2 ORDER BY 1';
 
-/** The primary creates the roles of the clone's own hosts later. */
-const OWN_ROLES = `SELECT rolname::text AS name FROM pg_authid
-  WHERE rolname IN ('pgcm_proxy', 'pgcm_import') OR rolname ~ '${HOST_ROLE.source}'`;
-
 /** A source that was set up by hand lacks what the clone's running proxies need. The primary adds the other grants. */
 const ADMIT_PROXIES = `
   DO $$ BEGIN IF to_regrole('pgcm_proxy') IS NULL THEN CREATE ROLE pgcm_proxy; END IF; END $$;
@@ -39,22 +36,11 @@ const ADMIT_PROXIES = `
 /** For a clone of an earlier release, whose hosts still share this login. */
 const SHARE_LOGIN = 'ALTER ROLE pgcm_proxy LOGIN; GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy';
 
-/** The hash of each role's password, or NULL. The names and the hashes are quoted for SQL. */
-export type RolePasswords = ReadonlyMap<string, string>;
-
-export async function readPasswords(query: (sql: string) => Promise<readonly Row[]>): Promise<RolePasswords> {
-  const rows = await query(
-    'SELECT quote_ident(rolname) AS role, quote_nullable(rolpassword) AS hash FROM pg_authid',
-  );
-  return new Map(rows.map(({ role, hash }) => [textOf(role), textOf(hash)]));
-}
-
-/** @param own in a refresh, the passwords of the clone, which stay */
+/** @param own in a refresh, the roles of the clone */
 export async function detachDatabases(
-  { standbyUser, standbyPassword }: Pick<ServerOptions, 'standbyUser' | 'standbyPassword'>,
   server: Pick<SeparateServer, 'query'>,
   signal: AbortSignal,
-  own: RolePasswords = new Map(),
+  own: readonly RoleState[] = [],
 ): Promise<readonly string[]> {
   const names = async (sql: string, database?: string): Promise<readonly string[]> =>
     (await server.query(sql, signal, database)).map((row) => textOf(row['name']));
@@ -77,22 +63,11 @@ export async function detachDatabases(
   };
   for (const database of await names(DATABASES))
     await whileOpen(server, database, signal, () => detach(database));
-  if (own.has('pgcm_proxy')) {
-    const login = own.get('pgcm_proxy') === 'NULL' ? 'ALTER ROLE pgcm_proxy NOLOGIN' : SHARE_LOGIN;
+  const proxy = own.find(({ name }) => name === PROXY_ROLE);
+  if (proxy !== undefined) {
+    const login = proxy.hash === null ? 'ALTER ROLE pgcm_proxy NOLOGIN' : SHARE_LOGIN;
     await server.query(writing(`${ADMIT_PROXIES}; ${login}`), signal);
   }
-  for (const role of await names(OWN_ROLES))
-    await server.query(writing(`ALTER ROLE ${role} PASSWORD NULL`), signal);
-  const restored = await readPasswords((sql) => server.query(sql, signal));
-  const differing = [...own].filter(([role, hash]) => restored.has(role) && restored.get(role) !== hash);
-  for (const [role, hash] of differing)
-    await server.query(writing(`ALTER ROLE ${role} PASSWORD ${hash}`), signal);
-  const kept = differing.map(([role]) => quoteText(role)).join();
-  const renewed = quoteText(standbyPassword === undefined ? '' : standbyUser);
-  const roles = await names(
-    `SELECT rolname::text AS name FROM pg_authid WHERE rolcanlogin AND rolpassword IS NOT NULL AND rolname <> ${renewed}
-     AND quote_ident(rolname) <> ALL (ARRAY[${kept}]::text[]) ORDER BY 1`,
-  );
   return [
     ...listing('pgcm has disabled these subscriptions, and detached them from their slots', subscriptions),
     ...listing('pgcm has turned off the scheduled jobs of', schedules),
@@ -100,7 +75,6 @@ export async function detachDatabases(
       'These foreign servers still reach what production reaches, with its passwords',
       foreignServers,
     ),
-    ...listing("Production's passwords still work for these roles", roles),
   ];
 }
 

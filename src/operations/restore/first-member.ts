@@ -34,6 +34,10 @@ import { assignments, loweredFor } from '../../domain/operations/sizing.js';
 import { describeSize, hostSize } from '../../adapters/postgres/settings/host-size.js';
 import { mayCreateData } from '../../domain/permits/old-data.js';
 import { cloneSettings, detachDatabases, detachSettings } from './clone.js';
+import { renewPasswords } from './logins/clone-passwords.js';
+import { inheritRoles } from './logins/first-roles.js';
+import { endOf, recordedAfter } from './logins/present-roles.js';
+import type { HostLists } from '../../domain/cluster/host-logins.js';
 import { disableSubscriptions } from './logical.js';
 import { succeedIfSilent } from '../backup/successor.js';
 import type { OnProgress } from '../../util/tasks/progress.js';
@@ -90,13 +94,17 @@ export async function restoreFirstMember(
     const old = siteIn(await tool.readText(SITE_RECORD, signal).catch(() => ''), source);
     signal.throwIfAborted();
     const notes: string[] = [];
+    let hostLists: HostLists | undefined;
     const server = async (running: SeparateServer): Promise<void> => {
+      const last = isClone ? undefined : recordedAfter(old.site, endOf(source.target, route.lastAt));
+      const roles = await inheritRoles(options, running, last, signal);
+      hostLists = roles.hostLists;
       await prepareRoles(options, running, signal);
       notes.push(
-        ...(await (isClone
-          ? detachDatabases(options, running, signal)
-          : disableSubscriptions(running, signal))),
+        ...roles.notes,
+        ...(await (isClone ? detachDatabases : disableSubscriptions)(running, signal)),
       );
+      if (isClone) notes.push(...(await renewPasswords(options, running, [], signal)));
       // Complete data of a clone never has the keys beside it, whenever this command is killed.
       if (isClone) await tool.forgetKeys();
     };
@@ -114,7 +122,7 @@ export async function restoreFirstMember(
         options,
         folder,
         source,
-        { ...old, settings, warnings: [...warnings, ...notes], lacksRepository },
+        { ...old, settings, warnings: [...warnings, ...notes], lacksRepository, hostLists },
         signal,
       );
     };
@@ -153,7 +161,7 @@ export function siteIn(text: string | undefined, { hadOuterFiles = false }: Back
   return { site, rules: site?.rules ?? 'unknown' };
 }
 
-interface RestoredFacts extends OldSite, NeededSettings, Pick<Inheritance, 'lacksRepository'> {
+interface RestoredFacts extends OldSite, NeededSettings, Pick<Inheritance, 'lacksRepository' | 'hostLists'> {
   /** Replaces the backup's settings of `pgcm config`. */
   readonly config?: Site['config'];
 }
@@ -163,7 +171,7 @@ export async function configureMember(
   options: ServerOptions,
   folder: string,
   { isClone, policy }: BackupSource,
-  { site, rules, config, settings, warnings, lacksRepository }: RestoredFacts,
+  { site, rules, config, settings, warnings, lacksRepository, hostLists }: RestoredFacts,
   signal: AbortSignal,
 ): Promise<void> {
   const ofRules = await configureFirst(options, folder, rules, signal);
@@ -181,7 +189,7 @@ export async function configureMember(
   ];
   await replaceDurably(
     inheritanceFile(options.stateDirectory),
-    JSON.stringify(inheritance.parse({ ...site, isClone, lacksRepository, notes })),
+    JSON.stringify(inheritance.parse({ ...site, isClone, lacksRepository, hostLists, notes })),
     0o600,
   );
   await rememberNew(options, (await controlOf(options, folder, signal)).systemIdentifier);
@@ -192,8 +200,11 @@ export async function describeFirstMember(
   options: ServerOptions,
   policy: BackupPolicy,
   signal: AbortSignal,
-): Promise<{ readonly control: DataControlFile; readonly spec: Spec; readonly notes: readonly string[] }> {
-  const { syncMode, syncStandbys, pools, notes, isClone, lacksRepository } = await readInheritance(options);
+): Promise<
+  { readonly control: DataControlFile; readonly spec: Spec } & Pick<Inheritance, 'notes' | 'hostLists'>
+> {
+  const { syncMode, syncStandbys, pools, notes, isClone, lacksRepository, hostLists } =
+    await readInheritance(options);
   const old = { ...(await specIn(options)), syncMode, syncStandbys, ...(pools && { pools }) };
   const backup = {
     ...policy,
@@ -202,7 +213,7 @@ export async function describeFirstMember(
     fullAfter: new Date().toISOString(),
   };
   const spec = isClone === true ? { ...old, settings: cloneSettings(old.settings) } : { ...old, backup };
-  return { control: await controlOf(options, options.dataDirectory, signal), spec, notes };
+  return { control: await controlOf(options, options.dataDirectory, signal), spec, notes, hostLists };
 }
 
 const controlOf = (options: ServerOptions, data: string, signal: AbortSignal): Promise<DataControlFile> =>

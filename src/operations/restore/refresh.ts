@@ -1,15 +1,18 @@
 import { z } from 'zod';
 import { PgBackRest, withProposed } from '../../adapters/pgbackrest/pgbackrest.js';
-import { queryOnce } from '../../adapters/postgres/client/connection.js';
 import { prepareRunning } from '../../adapters/postgres/data/create.js';
-import { forLongWork } from '../../adapters/postgres/data/patience.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { DAY } from '../../domain/backup/backup.js';
-import { describeError, PgcmError } from '../../domain/errors.js';
+import { PgcmError } from '../../domain/errors.js';
 import { removeFile } from '../../util/files/folders.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { asJson, readState } from '../../util/files/state-reader.js';
-import { detachDatabases, readPasswords, type RolePasswords } from './clone.js';
+import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
+import type { RoleState } from '../../adapters/postgres/roles/role-states.js';
+import { detachDatabases } from './clone.js';
+import { renewPasswords } from './logins/clone-passwords.js';
+import { keepRoles } from './logins/keep-roles.js';
+import { ownRoleReader, type PresentRoles } from './logins/present-roles.js';
 import { MemberData, type ClusterRestore } from './member-data.js';
 import type { OnProgress } from '../../util/tasks/progress.js';
 
@@ -41,7 +44,24 @@ export function prepareRefresh(
     const file = statePath(options.stateDirectory, 'clone-source.json');
     const source = await readCloneSource(file).finally(() => removeFile(file));
     const prepared = await data.prepared(restore.id);
-    if (prepared !== undefined) return prepared;
+    const withOwnLogins = async (warnings: readonly string[]): Promise<readonly string[]> => {
+      const read = async (): Promise<PresentRoles> => ({
+        roles: await ownRoles(options, signal),
+        warnings: [],
+      });
+      try {
+        await keepRoles(
+          options,
+          { folder: await sideFolder(options, 'restore'), scope: 'logins', read },
+          signal,
+        );
+        return warnings;
+      } catch (error) {
+        if (!signal.aborted) await data.dropPrepared();
+        throw error;
+      }
+    };
+    if (prepared !== undefined) return withOwnLogins(prepared);
     await data.dropPrepared();
     if (source === undefined)
       throw new PgcmError(
@@ -51,13 +71,19 @@ export function prepareRefresh(
     await tool.configure(source.repository, source.policy);
     await requireSource(options, tool, restore.record.system, signal);
     // This fails now rather than after hours. The passwords can still change meanwhile.
-    await ownPasswords(options, signal);
+    await ownRoles(options, signal);
     const detach: ClusterRestore['detach'] = async (server, on) => {
       await prepareRunning({ ...options, local: server.local }, on);
-      return detachDatabases(options, server, on, await ownPasswords(options, on));
+      const own = await ownRoles(options, on);
+      return [
+        ...(await detachDatabases(server, on, own)),
+        ...(await renewPasswords(options, server, own, on)),
+      ];
     };
     const { lastAt } = await data.examine({ ...restore, detach }, signal);
-    const warnings = restore.isDryRun ? [] : await data.prepare({ ...restore, detach }, onProgress, signal);
+    const warnings = restore.isDryRun
+      ? []
+      : await withOwnLogins(await data.prepare({ ...restore, detach }, onProgress, signal));
     const stale = `the repository has got no WAL since ${lastAt.toISOString()}. If the source has moved to another one, save a new kit`;
     return Date.now() - lastAt.getTime() > DAY ? [stale, ...warnings] : warnings;
   });
@@ -80,15 +106,11 @@ async function requireSource(
     );
 }
 
-async function ownPasswords(options: ServerOptions, signal: AbortSignal): Promise<RolePasswords> {
-  const { local, member } = forLongWork(options);
-  try {
-    return await readPasswords((sql) => queryOnce(local, sql, signal));
-  } catch (error) {
-    signal.throwIfAborted();
-    throw new PgcmError(
-      'refused',
-      `a refresh keeps the clone's passwords, but cannot read them on ${member}: ${describeError(error)}. See: pgcm status`,
-    );
-  }
+async function ownRoles(options: ServerOptions, signal: AbortSignal): Promise<readonly RoleState[]> {
+  const { roles, why } = await ownRoleReader(options, () => Promise.resolve(true), signal)();
+  if (roles !== undefined) return roles;
+  throw new PgcmError(
+    'refused',
+    `a refresh keeps the clone's passwords, but cannot read them on ${options.member}: ${why}. See: pgcm status`,
+  );
 }

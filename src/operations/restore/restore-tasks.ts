@@ -8,6 +8,8 @@ import { retry } from '../../util/time/retry.js';
 import { logicalLosses } from './logical.js';
 import type { MemberData } from './member-data.js';
 import type { OperationOf } from '../../domain/operations/operation.js';
+import { keepRoles } from './logins/keep-roles.js';
+import { ownRoleReader, presentRoles, type PresentRoles } from './logins/present-roles.js';
 import { prepareRefresh } from './refresh.js';
 import type { OnProgress } from '../../util/tasks/progress.js';
 
@@ -38,17 +40,30 @@ export async function prepareRestore(
       signal,
     );
   const losses = await logicalLosses(options, action === 'undo', signal);
-  if (action === 'undo') {
-    const folder = await sourceOf(options, operation);
-    await (isDryRun
-      ? data.requireFitting(folder, record.system, signal)
-      : data.prove(folder, record.system, signal));
-    return losses;
+  const restore = action === 'undo' ? undefined : { id, target: targetFrom(target), record, isForced };
+  const folder = await sourceOf(options, operation);
+  const isEntitled = async (): Promise<boolean> =>
+    requireRecord(await store.read(signal)).record.entitled.has(options.member);
+  const readOwn = ownRoleReader(options, () => isEntitled().catch(() => false), signal);
+  const read = async (): Promise<PresentRoles> =>
+    presentRoles(options, await readOwn(), { target: restore?.target, isForced }, signal);
+  // This fails now rather than after hours.
+  const { warnings } = await read();
+  if (isDryRun) {
+    await (restore ? data.examine(restore, signal) : data.requireFitting(folder, record.system, signal));
+    return [...losses, ...warnings];
   }
-  const restore = { id, target: targetFrom(target), record, isForced };
-  if (!isDryRun) return [...new Set([...losses, ...(await data.prepare(restore, onProgress, signal))])];
-  await data.examine(restore, signal);
-  return losses;
+  if (restore === undefined) await data.prove(folder, record.system, signal);
+  const prepared = restore === undefined ? [] : await data.prepare(restore, onProgress, signal);
+  onProgress("keeping today's passwords and logins");
+  try {
+    const ofRoles = await keepRoles(options, { folder, scope: 'roles', read }, signal);
+    return [...new Set([...losses, ...prepared, ...ofRoles])];
+  } catch (error) {
+    // A stop of pgcm aborts this too, and its next start goes on with the prepared data.
+    if (restore !== undefined && !signal.aborted) await data.dropPrepared();
+    throw error;
+  }
 }
 
 /**

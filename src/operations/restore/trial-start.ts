@@ -67,7 +67,7 @@ export async function trialStart(
   }
 }
 
-const keyCopyIn = (folder: string): string => join(folder, 'key');
+export const keyCopyIn = (folder: string): string => join(folder, 'key');
 
 /** Starts the data of `options` in the sandbox, with its own configuration, but cut off from other members and the archive. */
 export async function launchAsStandby(

@@ -1,7 +1,7 @@
-import { randomBytes } from 'node:crypto';
 import { z } from 'zod';
 import { bouncerAccess } from '../../adapters/postgres/data/inheritance.js';
 import { configFileInUse } from '../../adapters/postgres/settings/moved-file.js';
+import { newPassword } from '../../util/crypto/scram.js';
 import { places } from '../places.js';
 import { parseStored, withFormat } from '../stored-file.js';
 import { onlyJoinService, type System } from '../system.js';
@@ -87,7 +87,7 @@ export async function writeSecrets(
   await system.write(places.secrets, text, onlyJoinService);
 }
 
-export const newPassword = (): string => randomBytes(24).toString('hex');
+export { newPassword };
 
 export type Place = ClusterSecrets['place'];
 

@@ -46,12 +46,12 @@ export async function secretsFor(
   );
 }
 
-/** A clone keeps only the password of the role `app`, which applications use. */
+/** None of production's passwords reaches the files of a clone. */
 function inherited({ secrets, isClone }: FromBackup): ClusterSecrets | undefined {
   if (secrets === undefined || !isClone) return secrets;
   return {
     ...secrets,
-    passwords: { app: secrets.passwords.app, standby: newPassword(), proxy: newPassword() },
+    passwords: { app: newPassword(), standby: newPassword(), proxy: newPassword() },
   };
 }
 

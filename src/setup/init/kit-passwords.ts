@@ -10,6 +10,8 @@ import {
 import { places } from '../places.js';
 import { writePasswordFiles } from '../programs/database-host.js';
 import { PROTECT_PASSWORDS, psqlCommand, sql } from '../programs/postgres.js';
+import { readAs } from '../programs/postgres-files.js';
+import { statePath } from '../../util/files/state-paths.js';
 import { privilegedNotes } from '../roles/left-out.js';
 import type { System } from '../system.js';
 import type { FromBackup } from './init-options.js';
@@ -44,7 +46,7 @@ export async function renewOutdatedPasswords(
     ...stored.passwords,
     standby: await confirmedOrNew(standbyUserOf(stored), standby),
     // Applications use this role, so pgcm chooses its password only if it has to create it.
-    app: (await hashOf(system, stored, 'app')) === '' ? newPassword() : app,
+    app: (await hashOf(system, stored, 'app')) === '' ? newPassword() : ((await ofClone(system)) ?? app),
   };
   const secrets = { ...stored, passwords };
   await writeSecrets(system, secrets);
@@ -57,6 +59,14 @@ export async function renewOutdatedPasswords(
     );
   await sql(system, stored.place, `SET synchronous_commit = local; ${DISOWN_HOST_ROLES}`);
   return secrets;
+}
+
+/** The password that `pgcm create --clone` has given the role `app`. */
+async function ofClone(system: System): Promise<string | undefined> {
+  const file = statePath(places.state, 'clone-passwords');
+  if ((await readInheritance(system)).isClone !== true || !(await system.exists(file))) return undefined;
+  const lines = String(await readAs(system, 'postgres', file)).split('\n');
+  return lines.findLast((line) => /^app:[0-9a-f]{48}$/.test(line))?.slice('app:'.length);
 }
 
 export interface PasswordNews {

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { ORDINARY, type HostLogin } from '../../domain/cluster/host-logins.js';
+import { firstList, hostLabelOf, type HostLists, type HostLogin } from '../../domain/cluster/host-logins.js';
 import { PgcmError } from '../../domain/errors.js';
 import { EtcdLoginStore } from '../../adapters/etcd/stores/hosts/login-store.js';
 import { isNamed, nameIn } from '../join/app-names.js';
@@ -22,10 +22,16 @@ export const isLoginOf = ({ kind, identity }: LoginOwner, name: string): boolean
   kind === 'app' ? isNamed(identity, name) : identity === name;
 
 /** The end of the role's name is too long for a host to match by its choice of a key. */
-function newLogin({ kind, identity }: LoginOwner): HostLogin {
-  const name = hostNameOf({ kind, identity }).toLowerCase().replace(/\W/g, '_').slice(0, 36);
+function newLogin({ kind, identity }: LoginOwner, inherited?: HostLists): HostLogin {
+  const name = hostNameOf({ kind, identity });
   const end = createHash('sha256').update(`${kind}/${identity}`).digest('hex').slice(0, 16);
-  return { kind, identity, role: `pgcm_host_${name}_${end}`, serves: [ORDINARY], state: 'shared' };
+  return {
+    kind,
+    identity,
+    role: `pgcm_host_${hostLabelOf(name)}_${end}`,
+    serves: firstList(kind, name, inherited),
+    state: 'shared',
+  };
 }
 
 export async function setServed(
@@ -45,7 +51,8 @@ export async function grantWish(
   signal: AbortSignal,
 ): Promise<HostLogin> {
   const store = new EtcdLoginStore(access.etcd);
-  const change = (known: HostLogin = newLogin(host)): HostLogin => {
+  const fresh = newLogin(host, await store.inherited(signal));
+  const change = (known: HostLogin = fresh): HostLogin => {
     if (state === 'left') return { ...known, hash: undefined, state };
     if (known.state !== 'left') return { ...known, hash: hash ?? known.hash, state: state ?? known.state };
     const name = hostNameOf(host);
@@ -56,20 +63,21 @@ export async function grantWish(
   };
   if (hash !== undefined || state !== undefined) await store.change(host, change, signal);
   if (state !== undefined) await closeSharedIfUnused(access, signal);
-  return (await store.get(host, signal)) ?? newLogin(host);
+  return (await store.get(host, signal)) ?? fresh;
 }
 
 /** The record of each host that has a proxy, or the one that it would get. */
 export async function allLogins(access: EtcdAccess, signal: AbortSignal): Promise<readonly HostLogin[]> {
   const records = await hostStore(access).read(signal);
   const { members, apps } = await readRoster(access, records, signal);
-  const { hosts } = await new EtcdLoginStore(access.etcd).read(signal);
+  const store = new EtcdLoginStore(access.etcd);
+  const [{ hosts }, inherited] = [await store.read(signal), await store.inherited(signal)];
   const stored = new Map(hosts.map((one) => [one.role, one]));
   return [
-    ...members.map(({ name }) => newLogin({ kind: 'database', identity: name })),
+    ...members.map(({ name }) => newLogin({ kind: 'database', identity: name }, inherited)),
     ...apps
       .filter((app) => !isRemovedApp(records, app))
-      .map((identity) => newLogin({ kind: 'app', identity })),
+      .map((identity) => newLogin({ kind: 'app', identity }, inherited)),
   ].map((fresh) => stored.get(fresh.role) ?? fresh);
 }
 

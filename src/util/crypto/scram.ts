@@ -1,5 +1,7 @@
 import { createHash, createHmac, pbkdf2Sync, randomBytes } from 'node:crypto';
 
+export const newPassword = (): string => randomBytes(24).toString('hex');
+
 /** A password in the form in which PostgreSQL stores it. */
 export function scramHash(
   password: string,

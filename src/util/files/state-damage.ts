@@ -66,6 +66,7 @@ export const damageMeanings = {
   'pgbackrest-spool': 'not parsed',
   'pgbackrest-zone': 'not parsed',
   'proposed-repository': 'not parsed',
+  'clone-passwords': 'not parsed',
   'fetched-segment': 'not parsed',
   follower: 'not parsed',
   'upgrade-work': 'not parsed',

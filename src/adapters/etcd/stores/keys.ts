@@ -68,6 +68,7 @@ export const hostKeys = {
 export const loginKeys = {
   all: '/pgcm/logins/',
   hosts: '/pgcm/logins/hosts/',
+  inherited: '/pgcm/logins/inherited',
   sharedClosed: '/pgcm/logins/shared-closed',
 } as const;
 

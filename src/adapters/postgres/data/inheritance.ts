@@ -25,6 +25,11 @@ export const inheritance = z.object({
   pools: z.record(z.string(), z.string()).optional(),
   /** The last `LOGIN_HASH` of pgcm's roles, by name. Releases up to 0.4.0 do not record them. */
   hashes: z.record(z.string(), z.string()).optional(),
+  /** See `HostLists`. */
+  hostLists: z
+    .array(z.object({ host: z.string(), serves: z.array(z.string()).readonly() }))
+    .readonly()
+    .optional(),
   isClone: z.boolean().optional(),
   /** A follower has taken over without its repository, so backups are off. */
   lacksRepository: z.boolean().optional(),

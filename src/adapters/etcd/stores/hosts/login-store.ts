@@ -2,6 +2,7 @@ import { z } from 'zod';
 import {
   HOST_ROLE,
   MOST_SERVED,
+  type HostLists,
   type HostLogin,
   type HostLogins,
 } from '../../../../domain/cluster/host-logins.js';
@@ -37,6 +38,24 @@ export const hostLogin = new StoredRecord<HostLogin>(
       64,
       'Where the primary has last seen its proxy, if a database is limited to networks.',
     ).optional(),
+  }),
+);
+
+export const inheritedLists = new StoredRecord<{ readonly hosts: HostLists }>(
+  'lists of the old hosts',
+  1_000_000,
+  object({
+    hosts: z
+      .array(
+        object({
+          host: text(36, "The host's name, as in the name of its role."),
+          serves: z.array(z.string().max(63)).max(MOST_SERVED).readonly().meta({
+            description: 'The roles that it has served, without privileged ones.',
+          }),
+        }),
+      )
+      .readonly()
+      .meta({ description: 'The hosts of the old cluster.' }),
   }),
 );
 
@@ -85,6 +104,15 @@ export class EtcdLoginStore {
   async remove(host: Owner, signal: AbortSignal): Promise<void> {
     await this.#etcd.repeatableTxn({ compare: [], then: [{ delete: loginKeys.hosts + idOf(host) }] }, signal);
     await announceAccessChange(this.#etcd, signal);
+  }
+
+  async inherited(signal: AbortSignal): Promise<HostLists | undefined> {
+    return (await readRecord(this.#etcd, loginKeys.inherited, inheritedLists, signal))?.hosts;
+  }
+
+  /** Only before the cluster exists. */
+  async inherit(hosts: HostLists, signal: AbortSignal): Promise<void> {
+    await changeRecord(this.#etcd, loginKeys.inherited, inheritedLists, () => ({ hosts }), signal);
   }
 
   async isSharedClosed(signal: AbortSignal): Promise<boolean> {

@@ -20,7 +20,8 @@ import type { Coordination } from '../../domain/cluster/coordination.js';
 type Context = CommandContext<'restore'>;
 
 /** Data always starts as a standby's, which resets unlogged relations. */
-const KEPT = `Unlogged tables lose their rows for good. The rest of the present data is kept until you run: pgcm restore --discard`;
+const KEPT = `Roles keep today's passwords, logins and memberships. pgcm names those that differ, before it stops the members.
+Unlogged tables lose their rows for good. The rest of the present data is kept until you run: pgcm restore --discard`;
 
 export const run: Command<'restore'> = (context) => unlessRefused(context, restore(context));
 

@@ -19,7 +19,7 @@ import {
 import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
 import { switchoverReport } from '../../src/adapters/etcd/stores/switchover/history-store.js';
 import { enrolment, removal } from '../../src/adapters/etcd/stores/hosts/host-store.js';
-import { hostLogin } from '../../src/adapters/etcd/stores/hosts/login-store.js';
+import { hostLogin, inheritedLists } from '../../src/adapters/etcd/stores/hosts/login-store.js';
 import { lockHolder } from '../../src/adapters/etcd/stores/switchover/lock-key.js';
 import { clientsRequest } from '../../src/adapters/etcd/stores/cluster/client-requests.js';
 import { clientsDocument, logsDocument } from '../../src/cli/inspect/json.js';
@@ -123,6 +123,13 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       'The primary applies these keys. With `/pgcm/logins/shared-closed`, it also ends the login of `pgcm_proxy`.',
     record: hostLogin,
+    internal: 'hosts/login-store.ts',
+  },
+  {
+    title: 'The lists of the hosts of a lost cluster',
+    where: '/pgcm/logins/inherited',
+    about: '`pgcm init --from-backup` writes this key if an old host has served only some roles.',
+    record: inheritedLists,
     internal: 'hosts/login-store.ts',
   },
   {

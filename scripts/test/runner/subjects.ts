@@ -119,7 +119,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'backups',
     [
-      'azure|backups|break-in|extensions|object-storage|disk-layouts|restore-(prepared|safety|settings)|native-(archive|backup.*|from-backup|follower.*|refresh|restore)|second-site|clone-jobs',
+      'azure|backups|break-in|extensions|object-storage|disk-layouts|restore-(prepared|safety|settings)|native-(archive|backup.*|from-backup|follower.*|refresh|restore.*)|second-site|clone-jobs',
       'server-(archive-.*|own-archive|first-rules)',
     ],
     src(

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { it } from 'node:test';
 import { withVersionTable } from '../../scripts/docs/versions.js';
-import { etcdConflict, versionProblems } from '../../src/domain/checks/versions.js';
+import { etcdConflict, knownHoles, versionProblems, versionTable } from '../../src/domain/checks/versions.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { installedPostgres } from '../../src/setup/host.js';
 import { wantedPostgres } from '../../src/setup/init/postgres-version.js';
@@ -55,7 +55,11 @@ it('each version is judged by the first row of the table that it matches', () =>
   for (const [versions, severity, code, fixed] of [
     [{ etcd: '3.3.25' }, 'refused', 'version-has-bug', '3.4'],
     [{ etcd: '3.5.29' }, 'refused in a new cluster', 'version-has-bug', '3.5.30'],
-    [{ etcd: '3.6.13' }, 'note', 'version-has-rare-bug', '3.6.14'],
+    [{ etcd: '3.6.13' }, 'note', 'version-has-rare-bug', '3.6.18'],
+    [{ etcd: '3.5.36' }, 'note', 'version-has-rare-bug', '3.5.37'],
+    [{ etcd: '3.7.4' }, 'note', 'version-has-rare-bug', '3.7.5'],
+    [{ pgbouncer: '1.24.1' }, 'note', 'version-has-rare-bug', '1.26.2'],
+    [{ pgbouncer: '1.26.1' }, 'note', 'version-has-rare-bug', '1.26.2'],
     [{ pgbouncer: '1.25.1' }, 'refused in a new cluster', 'version-has-bug', '1.26'],
     [{ pgbouncer: '1.180.0' }, 'note', 'version-not-tested', undefined],
     [{ pgbackrest: '2.45', postgres: '17' }, 'refused', 'version-has-bug', '2.52'],
@@ -70,6 +74,17 @@ it('each version is judged by the first row of the table that it matches', () =>
       ]),
       [[severity, code, fixed]],
     );
+});
+
+it('a hole is known until its fix, or until a changelog names all its CVEs', () => {
+  const fixes = (...args: Parameters<typeof knownHoles>) => knownHoles(...args).map(({ fixed }) => fixed);
+  const cves = versionTable.pgbouncer.bad.flatMap(({ hole = [] }) => hole);
+  assert.deepEqual(fixes('pgbouncer', '1.25.1'), ['1.26.2', '1.26.1']);
+  assert.deepEqual(fixes('pgbouncer', '1.26.2'), []);
+  assert.deepEqual(fixes('pgbouncer', '1.24.1', cves.join(' ')), []);
+  assert.deepEqual(fixes('pgbouncer', '1.24.1', cves.slice(1).join(' ')), ['1.26.2']);
+  assert.deepEqual(fixes('etcd', '3.5.30', cves.join(' ')), ['3.5.37']);
+  for (const release of ['3.5.37', '3.6.18', '3.7.5']) assert.deepEqual(fixes('etcd', release), []);
 });
 
 it('an existing cluster accepts a version that a new one refuses, but not one that cannot work', async () => {

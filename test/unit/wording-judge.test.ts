@@ -252,7 +252,7 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     const since = '2026-01-01T00:00:00Z';
     const voter = { addresses: ['10.77.0.13'], fatalHost: 'pg01', hasMajority: true };
     const silence = { endpoint: '10.77.0.13:8080', error: foreign('no connection') };
-    const oldEtcd = { program: 'etcd', version: '3.5.30', fixed: '3.5.33', platform: 'debian' } as const;
+    const oldEtcd = { program: 'etcd', version: '3.5.30', fixed: '3.5.37', platform: 'debian' } as const;
     const offline = [
       statusFinding('member-unreported', 'pg03', { isSpare: true }),
       proxyFinding('node-proxy-vanished', 'pg03', { host: 'pg03', since }),
@@ -268,18 +268,18 @@ Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
       assert.deepEqual(text.match(/(?<=Also: ).*/g), [
         'pg03 seems down: neither its etcd nor its pgcm answers',
       ]);
-      assert.match(text, /^Note .* etcd 3\.5\.30 lets .* secrets$/m);
+      assert.match(text, /^Note .* etcd 3\.5\.30 lets .* any key$/m);
     });
 
     it('still has its other consequences, and with --verbose everything', () => {
       const other = finding('no-answer', 'pg03', 'another cause');
       assert.match(shown(judge([...lost, other])), /Also: pg03: another cause\n/);
-      for (const part of [/no majority/, /is not registered now/, /no connection/, /install etcd 3\.5\.33/])
+      for (const part of [/no majority/, /is not registered now/, /no connection/, /install etcd 3\.5\.37/])
         assert.match(shown(judge(lost), true), part);
     });
 
     it('is not shortened while the etcd of that host answers', () => {
-      for (const part of [/Also: .*is not registered now/, /Also: .*no connection/, /install etcd 3\.5\.33/])
+      for (const part of [/Also: .*is not registered now/, /Also: .*no connection/, /install etcd 3\.5\.37/])
         assert.match(shown(judge(offline)), part);
     });
   });

@@ -91,7 +91,7 @@ describe('certificates and updates', () => {
 
   it('each bad or untested version is one note', async () => {
     const status = await withHosts(
-      host('a', { versions: { pgbouncer: '1.25.2', etcd: '3.5.33' } }),
+      host('a', { versions: { pgbouncer: '1.25.2', etcd: '3.5.37' } }),
       host('b', { versions: { pgbouncer: '1.25.2', etcd: '9.0.1' } }),
       host('c', {}),
     );

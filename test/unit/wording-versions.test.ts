@@ -7,12 +7,12 @@ import { debian } from '../../src/domain/platform/debian.js';
 
 it('an etcd whose access control does not hold begins no cluster, but can enter one', async () => {
   for (const version of ['3.4.23', '3.4.30', '3.5.16', '3.5.29', '3.6.10']) {
-    const programs = host(version, '1.26.0', '2.60.0');
+    const programs = host(version, '1.26.2', '2.60.0');
     await assert.rejects(requireVersions(programs, all('18')), /known bypasses.*pgcm\.deb/);
     assert.match(await requireVersions(programs, all('18'), 'existing'), /^Warning: .*pgcm update-setup/);
   }
   for (const version of ['3.5.30', '3.5.32', '3.6.13', '3.7.0'])
-    assert.match(await requireVersions(host(version, '1.26.0', '2.60.0'), all('18')), /^Note: .* watch/);
+    assert.match(await requireVersions(host(version, '1.26.2', '2.60.0'), all('18')), /^Note: .* any key/);
 });
 
 it('all programs that are too old are named at once', async () => {
@@ -27,16 +27,17 @@ it('pgBackRest must know the version of PostgreSQL, unless it is not installed',
     requireVersions(host('3.4.23', '1.18.0', '2.45'), all('17')),
     /cannot back up PostgreSQL 17/,
   );
-  await requireVersions(host('3.5.33', '1.18.0', undefined), all('17'));
+  await requireVersions(host('3.5.37', '1.18.0', undefined), all('17'));
 });
 
 it('a bad version is refused, an untested one gets a note, and a tested one nothing', async () => {
-  const withBouncer = (version: string) => requireVersions(host('3.5.33', version, '2.60.0'), all('18'));
+  const withBouncer = (version: string) => requireVersions(host('3.5.37', version, '2.60.0'), all('18'));
   for (const version of ['1.25.1', '1.25.2'])
     await assert.rejects(withBouncer(version), /lock a role out.*install PgBouncer 1\.26 or later/);
-  for (const version of ['1.25.0', '1.180.0', '2.0'])
+  for (const version of ['1.27.0', '1.180.0', '2.0'])
     assert.match(await withBouncer(version), /^Note: pgcm is not tested with PgBouncer .*\n$/);
-  assert.equal(await withBouncer('1.26.0'), '');
+  assert.match(await withBouncer('1.24.1'), /^Note: .* unless .* CVE-2026-145683.*1\.26\.2.*apt install/);
+  assert.equal(await withBouncer('1.26.2'), '');
 });
 
 it('each refusal names a command', async () => {
@@ -48,14 +49,14 @@ it('each refusal names a command', async () => {
 
 it('an existing cluster accepts PgBouncer 1.25.1 with a warning, but not one that cannot work', async () => {
   const enter = (version: string) =>
-    requireVersions(host('3.5.33', version, '2.60.0'), all('18'), 'existing');
+    requireVersions(host('3.5.37', version, '2.60.0'), all('18'), 'existing');
   assert.match(await enter('1.25.1'), /^Warning: PgBouncer 1\.25\.1 can lock a role out.*apt install/);
   await assert.rejects(enter('1.16.1'), /cannot spread readers/);
 });
 
 it('the bugs and limits of a pgBackRest that earlier releases accepted are named, and not refused', async () => {
   const check = (version: string, postgres: string) =>
-    requireVersions(host('3.5.33', '1.26.0', version), all(postgres));
+    requireVersions(host('3.5.37', '1.26.2', version), all(postgres));
   assert.match(await check('2.58.0', '19'), /^Warning: .* cannot back up PostgreSQL 19/);
   for (const version of ['2.58.0', '2.59.0']) assert.match(await check(version, '18'), /^Note: .* can hang/);
   assert.match(await check('2.59.1', '19'), /^Note: pgcm is not tested/);

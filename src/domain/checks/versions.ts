@@ -2,6 +2,7 @@ import {
   ofVersions,
   programKeys,
   versionTable,
+  type BadVersions,
   type ProgramKey,
   type VersionSeverity,
 } from '../problems/findings/versions.js';
@@ -69,6 +70,20 @@ export function postgresFault(release: string, platform: Platform): string | und
   return problem === undefined || problem.severity === 'note' ? undefined : describeFinding(problem.finding);
 }
 
+/**
+ * The published security holes of a release, the worst first.
+ * @param changelog that of a distribution's package, which has patched the CVEs that it names
+ */
+export function knownHoles(program: ProgramKey, release: string, changelog = ''): readonly BadVersions[] {
+  const patched = new Set(changelog.match(/CVE-\d+-\d+/g));
+  const isOpen = ({ hole }: BadVersions): boolean =>
+    hole !== undefined && (hole.length === 0 || hole.some((cve) => !patched.has(cve)));
+  return versionTable[program].bad.filter((one) => covers(one, release) && isOpen(one));
+}
+
+const covers = ({ from = '0', fixed }: BadVersions, version: string): boolean =>
+  numberOf(from) <= numberOf(version) && numberOf(version) < numberOf(fixed);
+
 function problemOf(
   host: string,
   key: ProgramKey,
@@ -79,10 +94,7 @@ function problemOf(
   const version = versions[key];
   if (version === undefined) return undefined;
   const fault = bad.find(
-    ({ from = '0', fixed, postgres = '0' }) =>
-      numberOf(from) <= numberOf(version) &&
-      numberOf(version) < numberOf(fixed) &&
-      numberOf(postgres) <= numberOf(versions.postgres ?? '0'),
+    (one) => covers(one, version) && numberOf(one.postgres ?? '0') <= numberOf(versions.postgres ?? '0'),
   );
   // A major version alone does not say which bugs are fixed.
   if (fault !== undefined && version.includes('.')) {

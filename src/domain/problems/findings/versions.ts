@@ -5,7 +5,8 @@ import { platforms } from '../../platform/platforms.js';
 
 /**
  * How the setup treats a bad version. `refused in a new cluster` is only a warning for a cluster that exists, because
- * that must be able to replace a host. A `note` is for a bug that only some configurations meet, so it raises no alert.
+ * that must be able to replace a host. A `note` is for a bug that only some configurations meet, or that needs an
+ * intruder on a host, so it raises no alert.
  */
 export type VersionSeverity = 'refused' | 'refused in a new cluster' | 'warning' | 'note';
 
@@ -18,6 +19,11 @@ export interface BadVersions {
   /** If set, they are bad only with this major version of PostgreSQL, or a later one. */
   readonly postgres?: string;
   readonly severity: VersionSeverity;
+  /**
+   * Set for a published security hole, which the package's build avoids. It lists the CVEs, if there are any. A
+   * distribution can patch these without changing the version.
+   */
+  readonly hole?: readonly string[];
   /** Replaces the sentence in `howToUpdate`. */
   readonly update?: (platform: Platform) => string;
 }
@@ -60,16 +66,33 @@ const bypassed = (range: Pick<BadVersions, 'from' | 'fixed'>): BadVersions => ({
   ...range,
   severity: 'refused in a new cluster',
   why: 'has known bypasses of its access control',
+  hole: [],
 });
 
-/** GHSA-xg4h-6gfc-h4m8. An application host may read all other keys anyway. */
-const watchesTooMuch = (from: string, fixed: string): BadVersions => ({
+/**
+ * A privilege on one key covers all later keys: in a watch (GHSA-xg4h-6gfc-h4m8), and with an empty end of a range.
+ * Before 3.5.36, a full etcd checks no privileges at all. Each needs a login.
+ */
+const exceedsPrivileges = (from: string, fixed: string): BadVersions => ({
   from,
   fixed,
   severity: 'note',
-  why: 'lets an application host watch the keys with the encrypted secrets',
+  why: 'lets an intruder on an application host read or change any key',
+  hole: [],
   update: () =>
     `If pgcm's newest package lacks it, install etcd's own release as /usr/local/bin/etcd. ${SWITCH_ETCD}`,
+});
+
+/** The first number is that of the hole which `why` describes. */
+const bouncerHole = (fixed: string, why: string, numbers: readonly number[]): BadVersions => ({
+  fixed,
+  why,
+  severity: 'note',
+  hole: numbers.map((number) => `CVE-2026-${number}`),
+  update: ({ name, advice, commands }) =>
+    name === 'debian'
+      ? `Build pgcm's packages again, copy the new pgbouncer.deb to the host, and run: ${commands.replacePgbouncer}`
+      : advice.update.pgbouncer,
 });
 
 /** For the setup, `pgcm status` and docs/install.md. test/acceptance/newest.test.ts tries the newest of each. */
@@ -90,6 +113,17 @@ export const versionTable: Readonly<Record<ProgramKey, ProgramRow>> = {
         why: 'can lock a role out after one wrong password',
         severity: 'refused in a new cluster',
       },
+      // CVE-2026-145679 is left out: it needs LDAP, and Debian 13 has nothing to patch for it.
+      bouncerHole(
+        '1.26.2',
+        'lets the client of a pooled database run SQL as another role',
+        [145683, 145678, 145680, 145681, 145682, 145684, 145685, 145686, 145687],
+      ),
+      bouncerHole(
+        '1.26.1',
+        'lets one role log in as another',
+        [107350, 107349, 107348, 19888, 6664, 6665, 6666, 6667, 6668, 6669],
+      ),
     ],
   },
   etcd: {
@@ -101,9 +135,9 @@ export const versionTable: Readonly<Record<ProgramKey, ProgramRow>> = {
       { from: '3.5.0', fixed: '3.5.3', why: 'can lose writes in a crash', severity: 'refused' },
       bypassed({ fixed: '3.5.30' }),
       bypassed({ from: '3.6.0', fixed: '3.6.11' }),
-      watchesTooMuch('3.5.30', '3.5.33'),
-      watchesTooMuch('3.6.11', '3.6.14'),
-      watchesTooMuch('3.7.0', '3.7.1'),
+      exceedsPrivileges('3.5.30', '3.5.37'),
+      exceedsPrivileges('3.6.11', '3.6.18'),
+      exceedsPrivileges('3.7.0', '3.7.5'),
     ],
   },
   pgbackrest: {
@@ -139,11 +173,12 @@ function knownBug({
   platform,
 }: Installed & { fixed: string; platform: PlatformName }): Words {
   const { name, bad } = versionTable[program];
-  const { why, severity, update } = bad.find((one) => one.fixed === fixed) ?? {};
+  const { why, severity, update, hole: [cve] = [] } = bad.find((one) => one.fixed === fixed) ?? {};
   const how = update?.(platforms[platform]) ?? howToUpdate(program, platforms[platform]);
   const mayRemove = program === 'pgbackrest' && severity !== 'note';
   const orElse = mayRemove ? '. Or remove it if pgcm is to make no backups' : '';
-  return [`${name} ${version} ${why}`, `install ${name} ${fixed} or later. ${how}${orElse}`];
+  const unless = cve === undefined ? '' : `, unless its distribution has patched ${cve}`;
+  return [`${name} ${version} ${why}${unless}`, `install ${name} ${fixed} or later. ${how}${orElse}`];
 }
 
 // prettier-ignore

@@ -164,7 +164,7 @@ describe("PgBouncer's console", () => {
     await left.connect();
     left.query('PAUSE').catch(() => undefined);
     // A second PAUSE fails, which proves that PgBouncer has read the first one.
-    await assert.rejects(server.console('PAUSE'), /already suspended/);
+    await assert.rejects(server.console('PAUSE'), /already .*paused/);
     let done = false;
     const pause = bouncer.pause('all', soon()).then(() => (done = true));
     for (let look = 0; look < 5; look += 1) {

@@ -145,7 +145,8 @@ for (const version of ['new', 'old'] as const) {
         await one.query(statement);
         assert.equal(await valueOf(next, expression), clean, statement);
       }
-      await one.query(`SELECT nextval('numbers')`);
+      // With PgBouncer 1.26, a client keeps its own session authorization.
+      await one.query(`RESET SESSION AUTHORIZATION; SELECT nextval('numbers')`);
       await assert.rejects(next.query(`SELECT currval('numbers')`), /not yet defined/);
     });
 

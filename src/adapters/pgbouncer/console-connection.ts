@@ -316,8 +316,8 @@ export class ConsoleClient {
   }
 }
 
-/** PgBouncer's answer to PAUSE if an earlier PAUSE or SUSPEND has completed or is still waiting for transactions. */
-export const ALREADY_PAUSED = 'already suspended/paused';
+/** PgBouncer's answer to PAUSE if an earlier PAUSE or SUSPEND has completed or is still waiting for transactions. 1.26 has no SUSPEND. */
+export const ALREADY_PAUSED = /already (suspended\/)?paused/;
 
 /** Quotes a database name, because the names in pgbouncer.ini can contain special characters. */
 export function quoted(database: string): string {
@@ -325,6 +325,7 @@ export function quoted(database: string): string {
 }
 
 /** Whether PgBouncer answered with this text. The SQLSTATE is of no use, because it is the same for all errors. */
-export function errorContains(error: unknown, text: string): boolean {
-  return describeError(error).includes(text);
+export function errorContains(error: unknown, text: string | RegExp): boolean {
+  const answer = describeError(error);
+  return typeof text === 'string' ? answer.includes(text) : text.test(answer);
 }

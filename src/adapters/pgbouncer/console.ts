@@ -8,7 +8,13 @@ import type {
 } from '../../domain/routing/bouncer.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import { PgBouncerConnections } from './connections.js';
-import { ConsoleClient, socketPath, type ConsoleOptions, type ConsoleRow } from './console-connection.js';
+import {
+  ConsoleClient,
+  errorContains,
+  socketPath,
+  type ConsoleOptions,
+  type ConsoleRow,
+} from './console-connection.js';
 import type { Dialect } from './dialect.js';
 import type { ClientWay } from '../../domain/checks/rehearsal.js';
 import { waysTo } from './client-ways.js';
@@ -138,7 +144,13 @@ export class PgBouncer implements Bouncer {
   }
 
   #sendReload(whenReady: () => Promise<unknown>, signal: AbortSignal): Promise<void> {
-    const send = (): Promise<unknown> => whenReady().then(() => this.#console.ask('RELOAD', signal));
+    const send = async (): Promise<void> => {
+      await whenReady();
+      await this.#console.ask('RELOAD', signal).catch((error: unknown) => {
+        // Only 1.25 and later say so, and they may have applied a part. Callers check the result for every version.
+        if (!errorContains(error, 'RELOAD failed')) throw error;
+      });
+    };
     return this.overrides.reload(send, this.#pausing.isPaused, signal);
   }
 

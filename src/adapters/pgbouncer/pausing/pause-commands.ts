@@ -18,7 +18,7 @@ import { isLogin, LoginWait } from './login-wait.js';
 import { poolOf, type PoolWaker } from './pool-waker.js';
 
 /** The answer to RESUME if nothing is paused. */
-const NOT_PAUSED = 'pooler is not paused/suspended';
+const NOT_PAUSED = 'pooler is not paused';
 /** The answer to RESUME of a single database that is not paused. */
 const DATABASE_NOT_PAUSED = 'is not paused';
 /** The answer to PAUSE or RESUME of a database that does not exist. */

@@ -72,6 +72,10 @@ for (const version of ['old', 'new'] as const) {
         for (const name of [...own, ...more, ...shared]) await agrees(`[${section}]\na = ${name}=1`);
     });
 
+    it('pgcm predicts it for a name in quotes', async () => {
+      for (const name of ["'a b'", '"a b"', "''"]) await agrees(`[databases]\n${name} = dbname=app`);
+    });
+
     it('pgcm predicts it for a damaged file', async () => {
       const pieces = [
         ' ',

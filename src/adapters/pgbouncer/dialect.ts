@@ -9,10 +9,10 @@ export interface Dialect {
 }
 
 /**
- * The lists in this file come from PgBouncer 1.18 and 1.24. The versions between them get the longer lists. Later
+ * The lists in this file come from PgBouncer 1.18, 1.24 and 1.26. A version between two gets the longer lists. Later
  * versions may know more, so the lists do not apply to them.
  */
-const [OLDEST, NEWEST] = [18, 24];
+const [OLDEST, MIDDLE, NEWEST] = [18, 24, 26];
 
 const POOL_MODES = 'session transaction statement';
 const SSL_MODES = 'disable allow prefer require verify-ca verify-full';
@@ -25,14 +25,15 @@ const CHOICES: ReadonlyMap<string, string> = new Map([
   ['load_balance_hosts', 'disable round-robin'],
 ]);
 
-/** For each section: the parameters of the oldest version, and those that came later. */
-const PARAMETERS: ReadonlyMap<string, readonly [string, string]> = new Map([
+/** For each section: the parameters of the oldest version, and those that each of the other two adds. */
+const PARAMETERS: ReadonlyMap<string, readonly [string, string, string]> = new Map([
   [
     'databases',
     [
       'dbname host port user password auth_user client_encoding datestyle timezone pool_size min_pool_size ' +
         'reserve_pool max_db_connections pool_mode connect_query application_name',
       'auth_dbname auth_query reserve_pool_size max_db_client_connections server_lifetime load_balance_hosts',
+      'query_wait_timeout',
     ],
   ],
   [
@@ -41,9 +42,10 @@ const PARAMETERS: ReadonlyMap<string, readonly [string, string]> = new Map([
       'pool_mode max_user_connections',
       'pool_size reserve_pool_size max_user_client_connections query_timeout idle_transaction_timeout ' +
         'client_idle_timeout',
+      'transaction_timeout query_wait_timeout',
     ],
   ],
-  ['peers', ['', 'host port pool_size']],
+  ['peers', ['', 'host port pool_size', '']],
 ]);
 
 /** The forms of C's strtol() and strtod(). In a whole number, a leading zero means octal. */
@@ -58,8 +60,16 @@ function minorOf(dialect: Dialect | undefined): number {
 }
 
 /** Whether the lists in this file are complete for this PgBouncer. */
-export function isFullyKnown(dialect: Dialect | undefined): dialect is Dialect {
+function isFullyKnown(dialect: Dialect | undefined): dialect is Dialect {
   return minorOf(dialect) <= NEWEST;
+}
+
+/** For an entry whose name has quotes. `line` is its whole text. */
+export function quotesProblem(name: string, line: string, dialect: Dialect | undefined): string | undefined {
+  if (!isFullyKnown(dialect)) return undefined;
+  if (minorOf(dialect) <= MIDDLE) return `PgBouncer ${dialect.version} accepts no quotes around a name`;
+  if (name !== '' && line.includes(`'${name}'`)) return undefined;
+  return `PgBouncer ${dialect.version} accepts only a name in single quotes, or without any`;
 }
 
 export function sectionProblem(name: string, dialect: Dialect | undefined): string | undefined {
@@ -96,14 +106,16 @@ export function parameterProblem(
 ): string | undefined {
   if (name === 'port' && !/^\s*[+-]?0*[1-9]/.test(value)) return 'its port is not a number';
   if (!isFullyKnown(dialect)) return undefined;
-  const [old = '', later = ''] = PARAMETERS.get(section) ?? [];
-  if (has(old, name) || (minorOf(dialect) > OLDEST && has(later, name)))
-    return choiceProblem(name, value, dialect);
+  const lists = 1 + [OLDEST, MIDDLE].filter((minor) => minorOf(dialect) > minor).length;
+  const known = PARAMETERS.get(section)?.slice(0, lists) ?? [];
+  if (known.some((list) => has(list, name))) return choiceProblem(name, value, dialect);
   return `PgBouncer ${dialect.version} has no parameter ${quote(name, 30)} in [${section}]`;
 }
 
 function choiceProblem(name: string, value: string, dialect: Dialect): string | undefined {
   const choices = isFullyKnown(dialect) ? CHOICES.get(name) : undefined;
+  // Whether it has LDAP depends on its build.
+  if (name === 'auth_type' && value.toLowerCase() === 'ldap' && minorOf(dialect) > MIDDLE) return undefined;
   if (choices === undefined || has(choices, value.toLowerCase())) return undefined;
   return `${name} must be one of ${choices.replaceAll(' ', ', ')}`;
 }

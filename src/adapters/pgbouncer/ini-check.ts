@@ -7,7 +7,7 @@ import { decodeExactly } from '../../util/files/editable-text.js';
 import { folderOwner } from '../../util/files/guarded-paths.js';
 import { MissingFile } from '../../util/files/if-exists.js';
 import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
-import { isFullyKnown, parameterProblem, sectionProblem, settingProblem, type Dialect } from './dialect.js';
+import { parameterProblem, quotesProblem, sectionProblem, settingProblem, type Dialect } from './dialect.js';
 import { iniItems, parametersOf, type IniItem } from './ini-syntax.js';
 import { platforms } from '../../domain/platform/platforms.js';
 
@@ -82,8 +82,8 @@ function itemProblem(item: Exclude<IniItem, { kind: 'include' }>, reading: Readi
     return sectionProblem(item.name, dialect);
   }
   const { key, value, isQuoted } = item;
-  if (isQuoted && isFullyKnown(dialect))
-    return `PgBouncer ${dialect.version} accepts no quotes around a name`;
+  const ofQuotes = isQuoted ? quotesProblem(key, item.text, dialect) : undefined;
+  if (ofQuotes !== undefined) return ofQuotes;
   if (section === undefined) return `${quote(key)} comes before the first [section]`;
   if (section === 'unknown') return undefined;
   if (section === 'pgbouncer') return settingProblem(key, value, dialect);

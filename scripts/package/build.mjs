@@ -10,9 +10,12 @@ import { prepare } from '../lib/setup.mjs';
 import { architectures, ownArchitecture } from './architectures.mjs';
 import { chooseEtcd } from './etcd.mjs';
 import { addControl, addDocuments, addProgram, addSystemFiles, setModes } from './files.mjs';
+import { reportHole } from './holes.mjs';
+import { mirrorIn } from './makers.mjs';
 import { chooseNode, nodeMirror } from './node.mjs';
 import { backport } from './pgbouncer/backport.mjs';
 import { newest } from './pgbouncer/newest.mjs';
+import { holeInPackage } from './pgbouncer/origins.mjs';
 import { providePgbouncer } from './pgbouncer/provide.mjs';
 import { addToRepository } from './repository.mjs';
 import { makeRpm, rpmArchitectures } from './rpm/build.mjs';
@@ -30,24 +33,29 @@ The package includes Node.js. If micromamba is installed, it downloads Node.js f
 gets the Node.js that runs this command. For another architecture, and for a repository, the official release is downloaded
 instead, from nodejs.org or from the URL in PGCM_NODE_MIRROR. PGCM_NODE_MIRROR=off prevents that.
 
-It also includes the etcd of Debian unstable, which apt downloads and verifies. If that fails, it gets an earlier
-download. If there is none, the command warns, and the package cannot create a cluster with Debian 12's or 13's etcd.
+It also includes etcd. If none can be had, the command warns, and the package cannot create a cluster with Debian 12's
+or 13's etcd.
 
-Also builds dist/pgbouncer_bpo12_ARCH.deb: Debian 13's newest PgBouncer, compiled for Debian 12, whose own PgBouncer
-cannot pool prepared statements. And dist/pgbouncer-newest_ARCH.deb: Debian unstable's, for Ubuntu 26.04, whose own
-PgBouncer is refused. These need apt and a Debian mirror, but no compiler and no root. If one fails, the
-command says why, and its exit status is still 0.
+Also builds dist/pgbouncer_bpo12_ARCH.deb: the newest PgBouncer that compiles for Debian 12, whose own PgBouncer cannot
+pool prepared statements. And dist/pgbouncer-newest_ARCH.deb, for Ubuntu 26.04, whose own PgBouncer is refused. These
+need apt and a Debian mirror, but no compiler and no root. If one fails, the command says why, and its exit status is
+still 0.
+
+etcd and PgBouncer come from the first source without a known hole: Debian unstable, or else the etcd project's releases
+and the PostgreSQL project's apt archive. PGCM_ETCD_MIRROR and PGCM_PGBOUNCER_MIRROR give other URLs for these two, or
+turn them off with the value off. If every source has a known hole, the command warns.
 
   --arch ARCH     the architecture of the hosts (default: that of this machine)
   --local-node    use the Node.js that runs this command, and download none
   --supported-node
-                  fail unless the package gets a Node.js with security support, and etcd. The default is a warning
+                  for publishing: fail unless the packages get a Node.js with security support, and etcd and PgBouncer
+                  without a known hole. The default is a warning
   --no-pgbouncer  build only pgcm's .deb, and look for no newer etcd than an earlier download
   --rpm           build only the RPM, and print its path
   --repository FOLDER
                   add the packages to the signed apt repository in FOLDER, or create it, and print its path. This looks
-                  for a newer Node.js, and fails without etcd, or PgBouncer for Debian 12. With FILE.deb, it adds
-                  these files, and builds nothing
+                  for a newer Node.js, and fails unless etcd and PgBouncer for Debian 12 have no known hole. With
+                  FILE.deb, it adds these files, and builds nothing
   --key KEY       the fingerprint or name of the key that signs the repository, as in gpg --list-secret-keys
 `;
 
@@ -96,7 +104,7 @@ async function buildFiles(options) {
   const deb = await buildPgcm(options);
   if (options.withPgbouncer) {
     await tryRpm(options);
-    for (const variant of [backport, newest]) tryPgbouncer(variant, options.architecture);
+    buildPgbouncers(options);
   }
   return deb;
 }
@@ -115,20 +123,22 @@ async function tryRpm(options) {
 async function buildRepository(options) {
   const { repository, files } = options;
   const key = signingKey(options.key);
-  const debs = files.length > 0 ? files : [...pgbouncersForRepository(options), await buildPgcm(options)];
+  const debs = files.length > 0 ? files : [...buildPgbouncers(options), await buildPgcm(options)];
   addToRepository(repository, debs, key);
   say(`the repository is signed with the key ${key}. Next, see "Use it on a host" in docs/apt.md`);
   return repository;
 }
 
 /** A change in Debian unstable must not hold up the security updates of the other packages. */
-function pgbouncersForRepository({ architecture, withPgbouncer }) {
-  if (!withPgbouncer) return [];
-  return [buildPgbouncer(backport, architecture), tryPgbouncer(newest, architecture)].filter(Boolean);
+function buildPgbouncers(options) {
+  if (!options.withPgbouncer) return [];
+  prepare(false);
+  const buildBackport = options.isForPublishing ? buildPgbouncer : tryPgbouncer;
+  return [buildBackport(backport, options), tryPgbouncer(newest, options)].filter(Boolean);
 }
 
 async function buildPgcm(
-  { architecture, isLocal, mustBeSupported, repository, withPgbouncer },
+  { architecture, isLocal, mustBeSupported, isForPublishing, repository, withPgbouncer },
   format = 'deb',
 ) {
   prepare(false);
@@ -158,8 +168,9 @@ async function buildPgcm(
       say(`the package ${node.description}`);
       const etcd = chooseEtcd({
         architecture,
-        looksForUpdate: looksForUpdate || withPgbouncer,
-        isRequired: looksForUpdate || mustBeSupported,
+        looksForUpdate: isForPublishing || withPgbouncer,
+        isForPublishing,
+        mirror: mirrorIn(process.env, 'PGCM_ETCD_MIRROR'),
       });
       buildIfChanged(file, { format, architecture, version, cache, node, etcd, texts });
     },
@@ -167,16 +178,18 @@ async function buildPgcm(
   return file;
 }
 
-function buildPgbouncer(variant, architecture) {
-  const deb = providePgbouncer(variant, { looksForUpdate: true, architecture });
+function buildPgbouncer(variant, { architecture, isForPublishing }) {
+  const mirror = mirrorIn(process.env, 'PGCM_PGBOUNCER_MIRROR');
+  const deb = providePgbouncer(variant, { looksForUpdate: true, architecture, mirror });
+  reportHole(holeInPackage(deb), isForPublishing);
   say(`PgBouncer ${run('dpkg-deb', ['--field', deb, 'Version']).trim()} is in ${deb}`);
   return deb;
 }
 
 /** A failure is only reported, because pgcm's package is complete without PgBouncer's. */
-function tryPgbouncer(variant, architecture) {
+function tryPgbouncer(variant, options) {
   try {
-    return buildPgbouncer(variant, architecture);
+    return buildPgbouncer(variant, options);
   } catch (error) {
     if (!(error instanceof Problem)) throw error;
     for (const line of [...error.lines, ...variant.withoutIt]) say(line);
@@ -210,6 +223,7 @@ function optionsOf(args) {
       onlyRpm: values.rpm,
       isLocal: values['local-node'],
       mustBeSupported: values['supported-node'],
+      isForPublishing: values['supported-node'] || repository !== undefined,
       withPgbouncer: !values['no-pgbouncer'],
       repository: repository && asTyped(repository),
       key,

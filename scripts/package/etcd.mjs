@@ -1,30 +1,25 @@
-// Provides the etcd in pgcm's package. It is that of Debian unstable, because the access control of the stable
-// releases' etcd has known bypasses. apt verifies Debian's signature on it.
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-  readFileSync,
-} from 'node:fs';
-import { homedir, tmpdir } from 'node:os';
-import { join } from 'node:path';
+// Provides the etcd in pgcm's package, because the access control of the stable Debian releases' etcd has known
+// bypasses. It is that of Debian unstable, whose signature apt verifies, or else the etcd project's own.
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, join } from 'node:path';
 import { Problem } from '../lib/problem.mjs';
 import { say, timed } from '../lib/say.mjs';
+import { cacheOf, keep, versionsIn } from './cache.mjs';
+import { holeIn, reportHole, takeSafest } from './holes.mjs';
+import { officialEtcd } from './official-etcd.mjs';
 import { Archive } from './pgbouncer/archive.mjs';
 import { run } from './run.mjs';
 
 /** The minor version of glibc in Debian 12, the oldest supported system. */
 const OLDEST_GLIBC = 36;
 
+/** The revision in the version of an official release. It sorts before Debian's package of that release. */
+const OFFICIAL = '-0';
+
 /**
  * @typedef {object} EtcdSource
- * @property {string} [version] that of Debian's package. Absent if pgcm's package gets no etcd
+ * @property {string} [version] as that of a Debian package. Absent if pgcm's package gets no etcd
  * @property {string[]} depends
  * @property {string[]} recommends
  * @property {(home: string) => import('./copyright.mjs').Part[]} addTo
@@ -33,80 +28,97 @@ const OLDEST_GLIBC = 36;
 /**
  * @param {object} request
  * @param {string} request.architecture
- * @param {boolean} request.looksForUpdate whether to ask Debian for a newer version, although there is an earlier download
- * @param {boolean} request.isRequired
- * @param {typeof download} [fetch]
+ * @param {boolean} request.looksForUpdate whether to ask for a newer version, although there is an earlier download
+ * @param {boolean} request.isForPublishing
+ * @param {string} [request.mirror] the URL of the official releases. Without it, they are not considered
+ * @param {typeof debiansEtcd} [ofDebian]
  * @returns {EtcdSource}
- * @throws Problem if etcd is required, and cannot be had
+ * @throws Problem if the package is for publishing, and no etcd without a known hole can be had
  */
-export function chooseEtcd({ architecture, looksForUpdate, isRequired }, fetch = download) {
-  const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'pgcm/etcd', architecture);
-  const [earlier] = (existsSync(cache) ? readdirSync(cache) : [])
-    .filter((name) => /^\d/.test(name))
-    .sort((one, other) => statSync(join(cache, other)).mtimeMs - statSync(join(cache, one)).mtimeMs);
-  try {
-    return sourceIn(cache, earlier === undefined || looksForUpdate ? fetch(cache, architecture) : earlier);
-  } catch (error) {
-    // An error with a system call is one of the file system, such as a home folder that is read-only.
-    if (!(error instanceof Problem) && error.syscall === undefined) throw error;
-    const lines = ["Debian unstable's etcd could not be downloaded:", ...error.message.split('\n')];
-    if (earlier === undefined && isRequired) throw new Problem(lines);
-    for (const line of lines) say(line);
-    if (earlier !== undefined) {
-      say('using an earlier download, which may lack security updates');
-      return sourceIn(cache, earlier);
-    }
-    say("warning: the package contains no etcd, and recommends the hosts' own instead");
-    say('pgcm init refuses the etcd of Debian 12 and 13. Build again with access to a Debian mirror');
-    return { depends: [], recommends: ['etcd-server'], addTo: () => [] };
+export function chooseEtcd(request, ofDebian = debiansEtcd) {
+  const folder = findEtcd(request, ofDebian);
+  if (folder !== undefined) {
+    reportHole(holeIn('etcd', basename(folder)), request.isForPublishing);
+    return sourceIn(folder);
   }
+  say("warning: the package contains no etcd, and recommends the hosts' own instead");
+  say('pgcm init refuses the etcd of Debian 12 and 13. Build again with access to a Debian mirror');
+  return { depends: [], recommends: ['etcd-server'], addTo: () => [] };
 }
 
-function sourceIn(cache, version) {
-  const [binary, licence] = ['etcd', 'copyright'].map((name) => join(cache, version, name));
-  say(`the package contains etcd ${version} from Debian unstable`);
-  return {
-    version,
-    depends: [readFileSync(join(cache, version, 'depends'), 'utf8')],
-    recommends: [],
-    addTo(home) {
-      cpSync(binary, join(home, 'etcd/etcd'));
-      return [{ name: `etcd ${version}`, licence: 'mostly Apache-2.0', texts: [licence] }];
-    },
-  };
-}
-
-/** @returns the version, which is also the name of its folder in the cache */
-function download(cache, architecture) {
-  mkdirSync(cache, { recursive: true });
+/** @returns {string | undefined} its folder in the cache */
+function findEtcd({ architecture, looksForUpdate, isForPublishing, mirror }, ofDebian) {
+  const cache = cacheOf('etcd', architecture);
   const work = mkdtempSync(join(tmpdir(), 'pgcm-etcd-'));
+  const offerOf = ({ version, unpack }) => ({
+    hole: holeIn('etcd', version),
+    take: () => keep(cache, version, unpack),
+  });
+  const official = () => {
+    const found = timed(`looking for etcd at ${mirror}`, () => officialEtcd(mirror, architecture, work));
+    return offerOf({ version: found.release + OFFICIAL, unpack: found.unpack });
+  };
+  const servers = [
+    { name: "Debian unstable's etcd", offer: () => offerOf(ofDebian(architecture, work)) },
+    ...(mirror === undefined ? [] : [{ name: "The etcd project's release", offer: official }]),
+  ];
+  const earlier = versionsIn(cache).map((version) => ({
+    name: `The earlier download ${version}`,
+    offer: () => ({
+      hole: holeIn('etcd', version),
+      take() {
+        if (looksForUpdate) say('using an earlier download of etcd, which may lack security updates');
+        return join(cache, version);
+      },
+    }),
+  }));
   try {
-    const origin = new Archive(join(work, 'sid'), 'sid', architecture);
-    timed('looking for the latest etcd of Debian unstable', () => origin.update(['deb']));
-    const version = origin.newestVersion('etcd-server');
-    if (!existsSync(join(cache, version))) keep(origin.download('etcd-server'), work, cache, version);
-    return version;
+    const sources = looksForUpdate || earlier.length === 0 ? [...servers, ...earlier] : earlier;
+    return takeSafest(sources, 'etcd could not be downloaded:');
+  } catch (error) {
+    if (!(error instanceof Problem) || isForPublishing) throw error;
+    for (const line of error.lines) say(line);
+    return undefined;
   } finally {
     rmSync(work, { recursive: true, force: true });
   }
 }
 
-function keep(deb, work, cache, version) {
+function sourceIn(folder) {
+  const version = basename(folder);
+  const origin = version.endsWith(OFFICIAL) ? 'the etcd project' : 'Debian unstable';
+  say(`the package contains etcd ${version} from ${origin}`);
+  return {
+    version,
+    depends: [readFileSync(join(folder, 'depends'), 'utf8')].filter(Boolean),
+    recommends: [],
+    addTo(home) {
+      cpSync(join(folder, 'etcd'), join(home, 'etcd/etcd'));
+      return [{ name: `etcd ${version}`, licence: 'mostly Apache-2.0', texts: [join(folder, 'copyright')] }];
+    },
+  };
+}
+
+/** @returns {{ version: string, unpack: (folder: string) => void }} `unpack` writes the files etcd, copyright and depends */
+function debiansEtcd(architecture, work) {
+  const origin = new Archive(join(work, 'sid'), 'sid', architecture);
+  timed('looking for the latest etcd of Debian unstable', () => origin.update(['deb']));
+  const version = origin.newestVersion('etcd-server');
+  return { version, unpack: (folder) => unpack(origin.download('etcd-server'), work, folder, version) };
+}
+
+function unpack(deb, work, folder, version) {
   const field = (name) => run('dpkg-deb', ['--field', deb, name]).trim();
   const [libc = 'libc6', minor = '0'] = /libc6 \(>= 2\.(\d+)[^)]*\)/.exec(field('Depends')) ?? [];
   if (Number(minor) > OLDEST_GLIBC) throw new Problem(`etcd ${version} needs ${libc}, which Debian 12 lacks`);
   const files = join(work, 'files');
   run('dpkg-deb', ['--extract', deb, files]);
-  const result = mkdtempSync(join(cache, 'unfinished-'));
-  cpSync(join(files, 'usr/bin/etcd'), join(result, 'etcd'));
+  cpSync(join(files, 'usr/bin/etcd'), join(folder, 'etcd'));
   const notices = [
     readFileSync(join(files, 'usr/share/doc/etcd-server/copyright'), 'utf8').trim(),
     'It is linked with code from these source packages of Debian, which have their own copyright files:',
     field('Static-Built-Using').replaceAll(', ', '\n'),
   ];
-  writeFileSync(join(result, 'copyright'), notices.join('\n\n'));
-  writeFileSync(join(result, 'depends'), libc);
-  // Another checkout may have finished the same download in the meantime.
-  if (existsSync(join(cache, version))) rmSync(result, { recursive: true });
-  else renameSync(result, join(cache, version));
+  writeFileSync(join(folder, 'copyright'), notices.join('\n\n'));
+  writeFileSync(join(folder, 'depends'), libc);
 }

@@ -4,6 +4,7 @@ import { Problem } from '../lib/problem.mjs';
 import { say } from '../lib/say.mjs';
 import { condaNode } from './conda-node.mjs';
 import { localNode } from './local-node.mjs';
+import { mirrorIn } from './makers.mjs';
 import { officialNode } from './official-node.mjs';
 
 /**
@@ -30,8 +31,7 @@ import { officialNode } from './official-node.mjs';
 
 /** @returns {string | undefined} the `mirror` of a request */
 export function nodeMirror(environment) {
-  const mirror = environment.PGCM_NODE_MIRROR || 'https://nodejs.org/dist';
-  return mirror === 'off' ? undefined : mirror.replace(/\/+$/, '');
+  return mirrorIn(environment, 'PGCM_NODE_MIRROR');
 }
 
 /**

@@ -1,11 +1,10 @@
 // The Node.js project's own release, for the Debian package. This needs neither micromamba nor binutils.
-import { createHash } from 'node:crypto';
 import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { inRepository } from '../lib/checkout.mjs';
 import { Problem } from '../lib/problem.mjs';
 import { say, timed } from '../lib/say.mjs';
 import { architectures } from './architectures.mjs';
+import { download, downloadChecked } from './makers.mjs';
 import { isInstalled, run } from './run.mjs';
 
 /**
@@ -46,9 +45,7 @@ function update(folder, { architecture, mirror, version: major }) {
     const { digest, name, version } = releaseIn(list.toString(), major, architecture);
     if (existsSync(folder) && versionIn(folder) === version) return;
     const archive = join(work, 'archive');
-    const content = download(`${mirror}/v${version}/${name}.tar.gz`, archive);
-    if (createHash('sha256').update(content).digest('hex') !== digest)
-      throw new Problem(`${name}.tar.gz does not have the digest that SHASUMS256.txt lists`);
+    downloadChecked(`${mirror}/v${version}/${name}.tar.gz`, archive, digest);
     const files = [`${name}/bin/node`, `${name}/LICENSE`];
     run('tar', ['--extract', '--gzip', '--no-same-owner', '--file', archive, '--directory', work, ...files]);
     writeFileSync(join(work, name, 'version'), version);
@@ -66,12 +63,6 @@ function releaseIn(list, major, architecture) {
   const found = new RegExp(`^(?<digest>[0-9a-f]{64}) +(?<name>${name})\\.tar\\.gz$`, 'm').exec(list);
   if (found === null) throw new Problem(`SHASUMS256.txt lists no Node.js ${major} for ${platform}`);
   return found.groups;
-}
-
-/** @returns {Buffer} the content */
-function download(url, file) {
-  run(process.execPath, [inRepository('scripts/package/download.mjs'), url, file]);
-  return readFileSync(file);
 }
 
 function copy(folder, target, architecture) {

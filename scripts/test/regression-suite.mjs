@@ -20,7 +20,7 @@ function build(release, version, work) {
   const major = Number.parseInt(version, 10);
   const debian = new Archive(join(work, 'postgresql'), release, ownArchitecture);
   debian.update(['deb', 'deb-src']);
-  const { upstream } = debian.downloadSource(`postgresql-${major}`, version.replace(/\+b\d+$/, ''));
+  const { upstream } = debian.downloadSource(`postgresql-${major}`, version);
   const headers = debian.download(`postgresql-server-dev-${major}=${version}`);
 
   // Debian 12's compiler, and what it builds, run on every supported release.

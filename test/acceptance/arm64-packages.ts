@@ -25,8 +25,9 @@ export async function arm64Packages(work: string): Promise<Record<'pgcm' | 'pgbo
   const server = await serve(await nodeRelease(work));
   try {
     const mirror = `PGCM_NODE_MIRROR=http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    const others = ['PGCM_ETCD_MIRROR=off', 'PGCM_PGBOUNCER_MIRROR=off'];
     const command = ['npm', 'run', '--silent', '--prefix', checkout, 'package', '--', '--arch', 'arm64'];
-    const { status, stdout, stderr } = await run('env', [mirror, ...command], patient);
+    const { status, stdout, stderr } = await run('env', [mirror, ...others, ...command], patient);
     assert.equal(status, 0, stderr);
     // A failure of PgBouncer's build does not change the exit status.
     const pgbouncer = /\S+pgbouncer_bpo12_arm64\.deb/.exec(stderr)?.[0] ?? assert.fail(stderr);

@@ -25,13 +25,13 @@ describe('hosts whose distribution has a bad PgBouncer, as Ubuntu 26.04 has', ()
   });
   after(() => hosts.end());
 
-  it("the README's command takes the newest PgBouncer, which sorts after each bad version", async () => {
+  it("the README's command takes the newest PgBouncer, which sorts after each refused version", async () => {
     const plan = await hosts.check(
       'pg01',
       'apt install --simulate ./pgcm.deb --with-source ./pgbouncer.deb --with-source ./bad.deb',
     );
     const [, version] = /^Inst pgbouncer \((\S+~newest\S+)/m.exec(plan) ?? assert.fail(plan);
-    for (const { fixed } of versionTable.pgbouncer.bad)
+    for (const { fixed } of versionTable.pgbouncer.bad.filter(({ severity }) => severity !== 'note'))
       await hosts.check('pg01', `dpkg --compare-versions ${version} ge ${fixed}`);
   });
 

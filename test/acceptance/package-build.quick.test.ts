@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
@@ -25,14 +25,6 @@ interface Scripts {
     buildId: string,
     etcd?: string,
   ) => string;
-  readonly chooseEtcd: (
-    request: {
-      readonly architecture: string;
-      readonly looksForUpdate: boolean;
-      readonly isRequired: boolean;
-    },
-    fetch: (cache: string) => string,
-  ) => { readonly version?: string; readonly recommends: readonly string[] };
   readonly supportWarning: (version: string, now: Date) => string | undefined;
   readonly dateOfCheckout: (checkout: string) => Date;
 }
@@ -41,7 +33,6 @@ const load = async (name: string): Promise<Scripts> =>
   (await import(pathToFileURL(packageFile('scripts/package', name)).href)) as Scripts;
 const { chooseNode, supportWarning } = await load('node.mjs');
 const { packageVersion, dateOfCheckout } = await load('version.mjs');
-const { chooseEtcd } = await load('etcd.mjs');
 
 const scratch = mkdtempSync(join(tmpdir(), 'pgcm-package-'));
 after(() => rmSync(scratch, { recursive: true }));
@@ -75,21 +66,6 @@ it('the build warns from the day after the security support of its Node.js has e
   }
 });
 
-it('without a mirror, the package gets an earlier download of etcd, or else none', () => {
-  process.env['XDG_CACHE_HOME'] = join(scratch, 'cache');
-  const request = { architecture: 'amd64', looksForUpdate: true, isRequired: false };
-  const fails = (): string => readFileSync(join(scratch, 'no mirror'), 'utf8');
-  const { version, recommends } = chooseEtcd(request, fails);
-  assert.deepEqual({ version, recommends }, { version: undefined, recommends: ['etcd-server'] });
-  assert.throws(() => chooseEtcd({ ...request, isRequired: true }, fails), /could not be downloaded/);
-  chooseEtcd(request, (cache) => {
-    mkdirSync(join(cache, '3.5.30-2'), { recursive: true });
-    writeFileSync(join(cache, '3.5.30-2', 'depends'), 'libc6');
-    return '3.5.30-2';
-  });
-  assert.equal(chooseEtcd({ ...request, isRequired: true }, fails).version, '3.5.30-2');
-});
-
 describe('the version of the package', () => {
   it('sorts after its release and after earlier commits, Node.js and libraries, but before the next release', () => {
     const commit = new Date('2026-10-01T00:00:00Z');
@@ -102,7 +78,8 @@ describe('the version of the package', () => {
       packageVersion('0.1.0', commit, { version: '24.10.0', builtAt: may }, 'eeeeeeeeeeee'),
       packageVersion('0.1.0', commit, { version: '24.10.0', builtAt: june }, '000000000000'),
       packageVersion('0.1.0', commit, { version: '24.10.0', builtAt: june }, 'ffffffffffff', '3.5.30-2'),
-      packageVersion('0.1.0', commit, { version: '24.10.0', builtAt: june }, '000000000000', '3.5.33-1'),
+      packageVersion('0.1.0', commit, { version: '24.10.0', builtAt: june }, 'ffffffffffff', '3.5.37-0'),
+      packageVersion('0.1.0', commit, { version: '24.10.0', builtAt: june }, '000000000000', '3.5.37-1'),
       '0.1.1',
     ];
     for (const [index, higher] of rising.slice(1).entries()) {

@@ -50,11 +50,12 @@ describe("the README's installation on Debian hosts", () => {
     );
   });
 
-  it('ends with a PgBouncer that pools prepared statements, and uses the backport only on Debian 12', async () => {
+  it('ends with a PgBouncer that pools prepared statements, and uses the backport unless Debian has that release', async () => {
     const version = await hosts.check('app1', "dpkg-query --show --showformat '${Version}' pgbouncer");
     await hosts.check('app1', `dpkg --compare-versions '${version}' ge 1.21`);
     const isDebian12 = (await hosts.check('app1', 'cat /etc/debian_version')).startsWith('12.');
-    assert.equal(version.includes('~bpo12'), isDebian12, version);
+    const offered = (await hosts.check('app1', 'dpkg-deb --field /root/pgbouncer.deb Version')).trim();
+    assert.equal(version === offered, isDebian12 || !offered.startsWith('1.24.'), version);
   });
 
   it("runs the etcd of pgcm's package, which keeps an application host to its own keys", async () => {

@@ -4,6 +4,7 @@ import { copyFileSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
+import { Client } from 'pg';
 import { repository } from '../../playground/paths.js';
 import { pgbouncerProgram } from './binaries.js';
 import { startPgBouncer } from './pgbouncer-server.js';
@@ -27,6 +28,15 @@ describe('the backport of PgBouncer for Debian 12', () => {
     assert.deepEqual([await canPool('new'), await canPool('old')], [true, false]);
   });
 
+  it('refuses a search_path that a pooled client would lose', async (test) => {
+    const server = await startPgBouncer({ databases: '', version: 'new' });
+    test.after(() => server.stop());
+    const login = { host: '127.0.0.1', port: server.port, user: 'pgbouncer', database: 'pgbouncer' };
+    const client = new Client({ ...login, options: '-c search_path=shop' });
+    test.after(() => client.end());
+    await assert.rejects(client.connect(), /unsupported startup parameter.*search_path/);
+  });
+
   it("has the features of Debian's build", () => {
     const features = (version: 'new' | 'old'): readonly string[] =>
       output(pgbouncerProgram(version), '--version').split('\n').slice(1);
@@ -34,7 +44,7 @@ describe('the backport of PgBouncer for Debian 12', () => {
     assert.ok(features('new').includes('systemd: yes'));
   });
 
-  it("replaces Debian 12's package, and is replaced by every revision of Debian 13's", () => {
+  it("replaces Debian 12's package, and is replaced by every revision of a distribution's package of that release", () => {
     const version = output('dpkg-deb', '--field', file, 'Version');
     assert.doesNotThrow(() => output('dpkg', '--compare-versions', version, 'gt', '1.21'));
     assert.doesNotThrow(() =>

@@ -9,21 +9,23 @@ import { run } from '../run.mjs';
 
 const keyring = '/usr/share/keyrings/debian-archive-keyring.gpg';
 
-/** The main archive and the security archive of one Debian release. */
+/** The main archive and the security archive of one Debian release, or one suite of somebody else's archive. */
 export class Archive {
   /**
    * @param {string} folder a new folder for apt's files
    * @param {string} release Debian's code name
    * @param {string} architecture
+   * @param {{ url: string, keyring: string }} [other] an archive in place of Debian's, and the keys that may sign it
    */
-  constructor(folder, release, architecture) {
-    if (!existsSync(keyring)) {
+  constructor(folder, release, architecture, other) {
+    if (other === undefined && !existsSync(keyring)) {
       throw new Problem(
         `Debian's signing keys are missing (${keyring}). On Debian or Ubuntu: apt install debian-archive-keyring`,
       );
     }
     this.folder = folder;
     this.release = release;
+    this.other = other;
     this.architecture = architecture;
     for (const name of ['lists/partial', 'archives/partial', 'empty']) {
       mkdirSync(join(folder, name), { recursive: true });
@@ -63,21 +65,27 @@ export class Archive {
    * @param {('deb' | 'deb-src')[]} types
    */
   update(types) {
-    const { main, security } = mirrors();
-    const suites = [`${main} ${this.release}`];
-    // Debian unstable gets its security patches through the main archive.
-    if (this.release !== 'sid') suites.push(`${security} ${this.release}-security`);
+    const signedBy = this.other?.keyring ?? keyring;
+    const suites = this.#suites();
     const lines = types.flatMap((type) =>
-      suites.map((one) => `${type} [signed-by=${keyring}] ${one} main\n`),
+      suites.map((one) => `${type} [signed-by=${signedBy}] ${one} main\n`),
     );
     writeFileSync(join(this.folder, 'sources.list'), lines.join(''));
     this.#apt('apt-get', ['update', '--error-on=any']);
   }
 
+  #suites() {
+    if (this.other !== undefined) return [`${this.other.url} ${this.release}`];
+    const { main, security } = mirrors();
+    const suites = [`${main} ${this.release}`];
+    // Debian unstable gets its security patches through the main archive.
+    return this.release === 'sid' ? suites : [...suites, `${security} ${this.release}-security`];
+  }
+
   newestVersion(name) {
     const record = this.#apt('apt-cache', ['show', '--no-all-versions', name]);
     const [, version] = /^Version: (\S+)$/m.exec(record) ?? [];
-    if (version === undefined) throw new Problem(`Debian ${this.release} has no package ${name}`);
+    if (version === undefined) throw new Problem(`${this.release} has no package ${name}`);
     return version;
   }
 
@@ -98,9 +106,12 @@ export class Archive {
     this.#apt('apt-get', ['install', '--simulate', '--no-install-recommends', deb]);
   }
 
-  /** @returns the paths of the two archives of a source package */
+  /**
+   * @param {string} version that of a binary package, which gets a suffix when it is built again
+   * @returns the paths of the two archives of its source package
+   */
   downloadSource(name, version) {
-    this.#apt('apt-get', ['source', '--download-only', `${name}=${version}`]);
+    this.#apt('apt-get', ['source', '--download-only', `${name}=${version.replace(/\+b\d+$/, '')}`]);
     const find = (kind) => filesIn(this.folder).find((file) => file.includes(`.${kind}.tar.`));
     return { upstream: find('orig'), debian: find('debian') };
   }

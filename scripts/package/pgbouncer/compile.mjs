@@ -80,7 +80,8 @@ export function unpackTools(debs, root, architecture) {
 }
 
 /**
- * Applies Debian's patches, and compiles with the features that Debian's rules choose.
+ * Applies Debian's patches, and compiles with the features that Debian's rules choose. LDAP is left out, because no
+ * version of its library is in both Debian 12 and 13.
  * @returns the path of the program
  */
 export function compile({ upstream, debian }, folder, tools) {
@@ -97,15 +98,27 @@ export function compile({ upstream, debian }, folder, tools) {
     }
     inSource('patch', ['--strip=1', '--fuzz=0', '--batch', '--input', patch]);
   }
-  const features = read('debian/rules').match(/--(with|without|enable|disable)-[\w=-]+/g) ?? [];
+  writeFileSync(join(folder, 'src/varcache.c'), withoutSearchPath(read('src/varcache.c')));
+  const features = read('debian/rules').match(/--(with|without|enable|disable)-(?!ldap)[\w=-]+/g) ?? [];
   inSource('./configure', [`--build=${ownTriplet}`, `--host=${tools.TRIPLET}`, ...features]);
   inSource('make', [`--jobs=${availableParallelism()}`, 'pgbouncer']);
   inSource('strip', ['--strip-unneeded', 'pgbouncer']);
   return join(folder, 'pgbouncer');
 }
 
+/**
+ * Since 1.26, PgBouncer always accepts search_path in a connection string. PostgreSQL before 18 does not report that the
+ * reset has undone it, so a pooled client would lose it silently after its first transaction. Off the built-in list, it
+ * is refused as in 1.24, unless track_extra_parameters has it.
+ */
+function withoutSearchPath(source) {
+  return source.replace(/^\s*"search_path",\n/m, '');
+}
+
 /** The shared libraries that a program needs, sorted. */
 export function librariesOf(program, tools) {
   const dynamic = run('readelf', ['--dynamic', '--wide', program], tools);
-  return [...dynamic.matchAll(/\(NEEDED\).*\[(lib.*)\]/g)].map(([, name]) => name).sort();
+  return [...dynamic.matchAll(/\(NEEDED\).*\[(lib.*)\]/g)]
+    .map(([, name]) => name)
+    .sort((one, other) => one.localeCompare(other));
 }

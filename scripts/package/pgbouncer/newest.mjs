@@ -1,14 +1,15 @@
-// Debian unstable's package of PgBouncer, which apt prefers to each version that is known to be bad, such as Ubuntu
-// 26.04's 1.25.1. It is not for all hosts: on Debian 13 it would replace a PgBouncer that gets Debian's security updates.
+// The newest package of PgBouncer with its own program, which apt prefers to each version that is known to be bad, such as
+// Ubuntu 26.04's 1.25.1. The backport may be older, because it needs a source that compiles for Debian 12.
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { run } from '../run.mjs';
 import { Archive } from './archive.mjs';
+import { debianUnstable } from './origins.mjs';
 
 /** @type {import('./provide.mjs').Variant} */
 export const newest = {
   title: 'PgBouncer for Ubuntu 26.04',
-  release: 'sid',
+  origins: (makers) => [debianUnstable, ...makers],
   suffix: '~newest+1',
   file: 'pgbouncer-newest',
   programs: [],
@@ -24,10 +25,9 @@ export function isNewestPgbouncer(path) {
 }
 
 /** Only the version changes, so that a distribution's own package of the same PgBouncer replaces this one. */
-function build(unstable, version, ownVersion, work) {
-  const original = unstable.download(`pgbouncer=${version}`);
+function build({ origin, deb: original }, ownVersion, work) {
   // Unstable may move on to libraries that the hosts lack. Ubuntu 26.04 is younger than Debian 13.
-  const debian13 = new Archive(join(work, 'trixie'), 'trixie', unstable.architecture);
+  const debian13 = new Archive(join(work, 'trixie'), 'trixie', origin.architecture);
   debian13.update(['deb']);
   debian13.requireInstallable(original);
 

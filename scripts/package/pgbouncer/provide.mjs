@@ -5,36 +5,38 @@ import {
   existsSync,
   mkdirSync,
   mkdtempSync,
-  readdirSync,
   readFileSync,
   renameSync,
   rmSync,
-  statSync,
 } from 'node:fs';
-import { homedir, tmpdir } from 'node:os';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { giveToOwner, inRepository, withLock } from '../../lib/checkout.mjs';
-import { Problem } from '../../lib/problem.mjs';
 import { say, timed } from '../../lib/say.mjs';
 import { ownArchitecture } from '../architectures.mjs';
-import { Archive } from './archive.mjs';
+import { cacheOf, keep, versionsIn } from '../cache.mjs';
+import { takeSafest } from '../holes.mjs';
+import { holeInPackage, postgresqlProject } from './origins.mjs';
+
+/** @typedef {import('./origins.mjs').Origin} Origin */
+/** @typedef {{ origin: import('./archive.mjs').Archive, deb: string, version: string }} Original */
 
 /**
  * @typedef {object} Variant
  * @property {string} title for messages
- * @property {string} release the code name of the Debian release that it comes from
+ * @property {(makers: Origin[]) => Origin[]} origins where it can come from, the preferred one first
  * @property {string} suffix the end of its version, and so of the cache key. Increase its number after a change that
  * gives a different package
  * @property {string} file the start of its name in dist/
  * @property {string[]} programs the files of the build that the contract tests find in dist/pgbouncer
  * @property {string[]} withoutIt what to say if it cannot be built
- * @property {(origin: Archive, version: string, ownVersion: string, work: string) => string} build returns a folder with
+ * @property {(original: Original, ownVersion: string, work: string) => string} build returns a folder with
  * pgbouncer.deb and the programs
  */
 
 /**
- * Turns 1.24.1-1+deb13u3 into 1.24.1-0+1+deb13u3~bpo12+2. That sorts before every revision of Debian 13's package, so a
- * host with Debian 13 takes its own PgBouncer, even if its package lists are older than the backport.
+ * Turns 1.24.1-1+deb13u3 into 1.24.1-0+1+deb13u3~bpo12+2. That sorts before every revision of a distribution's package
+ * of that release, so a host prefers its own, even if its package lists are older than this build.
  */
 function ownVersionOf(version, { suffix }) {
   return `${version.replace(/-(?!.*-)/, '-0+')}${suffix}`;
@@ -43,60 +45,62 @@ function ownVersionOf(version, { suffix }) {
 /**
  * @param {Variant} variant
  * @param {object} request
- * @param {boolean} request.looksForUpdate whether to ask Debian for a newer version, although there is an earlier build
+ * @param {boolean} request.looksForUpdate whether to ask for a newer version, although there is an earlier build
  * @param {string} [request.architecture] that of the hosts
+ * @param {string} [request.mirror] the URL of the PostgreSQL project's apt archive. Without it, that is not considered
  * @returns the path of the package
  * @throws Problem if there is no earlier build, and none can be made
  */
-export function providePgbouncer(variant, { looksForUpdate, architecture = ownArchitecture }) {
-  const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'pgcm/pgbouncer', architecture);
+export function providePgbouncer(variant, { looksForUpdate, architecture = ownArchitecture, mirror }) {
+  const origins = variant.origins(postgresqlProject(mirror));
   return withLock(
     () => say('waiting until another command has finished preparing this checkout'),
-    () => publish(variant, architecture, chooseBuild(variant, architecture, cache, looksForUpdate)),
+    () => publish(variant, architecture, chooseBuild(variant, origins, { architecture, looksForUpdate })),
   );
 }
 
-function chooseBuild(variant, architecture, cache, looksForUpdate) {
-  const earlier = (existsSync(cache) ? readdirSync(cache) : [])
-    .filter((name) => name.endsWith(variant.suffix))
-    .sort((one, other) => statSync(join(cache, other)).mtimeMs - statSync(join(cache, one)).mtimeMs)[0];
-  if (earlier !== undefined && !looksForUpdate) return join(cache, earlier);
-  try {
-    return buildLatest(variant, architecture, cache);
-  } catch (error) {
-    // An error with a system call is one of the file system, such as a home folder that is read-only.
-    if (!(error instanceof Problem) && error.syscall === undefined) throw error;
-    const lines = [`${variant.title} could not be built:`, ...error.message.split('\n')];
-    if (earlier === undefined) throw new Problem(lines);
-    for (const line of lines) say(line);
-    say(`using the earlier build ${earlier}, which may lack security updates`);
-    return join(cache, earlier);
-  }
-}
-
-function buildLatest(variant, architecture, cache) {
-  mkdirSync(cache, { recursive: true });
+/** @returns {string} its folder in the cache */
+export function chooseBuild(variant, origins, { architecture, looksForUpdate }) {
+  const cache = cacheOf('pgbouncer', architecture);
+  const versions = versionsIn(cache).filter((name) => name.endsWith(variant.suffix));
+  if (versions.length > 0 && !looksForUpdate) return join(cache, versions[0]);
+  const earlier = versions.map((version) => ({
+    name: `The earlier build ${version}`,
+    offer: () => ({
+      hole: holeInPackage(join(cache, version, 'pgbouncer.deb')),
+      take() {
+        say(`using the earlier build ${version}, which may lack security updates`);
+        return join(cache, version);
+      },
+    }),
+  }));
   // The path of the cache may contain spaces, which PgBouncer's build cannot handle.
   const work = mkdtempSync(join(tmpdir(), 'pgcm-pgbouncer-'));
+  const fresh = origins.map((origin) => ({
+    name: `The PgBouncer of ${origin.name}`,
+    offer: () => offerOf(variant, origin, { architecture, cache, work: mkdtempSync(join(work, 'from-')) }),
+  }));
   try {
-    const origin = new Archive(join(work, variant.release), variant.release, architecture);
-    timed(`looking for the latest PgBouncer of Debian ${variant.release}`, () => origin.update(['deb']));
-    const version = origin.newestVersion('pgbouncer');
-    const ownVersion = ownVersionOf(version, variant);
-    const finished = join(cache, ownVersion);
-    if (existsSync(finished)) return finished;
-    const result = timed(`${variant.title}, from ${version}`, () =>
-      variant.build(origin, version, ownVersion, work),
-    );
-    const copy = mkdtempSync(join(cache, 'unfinished-'));
-    cpSync(result, copy, { recursive: true });
-    // Another checkout may have finished the same build in the meantime.
-    if (existsSync(finished)) rmSync(copy, { recursive: true });
-    else renameSync(copy, finished);
-    return finished;
+    return takeSafest([...fresh, ...earlier], `${variant.title} could not be built:`);
   } finally {
     rmSync(work, { recursive: true, force: true });
   }
+}
+
+function offerOf(variant, { name, open }, { architecture, cache, work }) {
+  const origin = open(work, architecture);
+  timed(`looking for the latest PgBouncer of ${name}`, () => origin.update(['deb']));
+  const version = origin.newestVersion('pgbouncer');
+  const deb = origin.download(`pgbouncer=${version}`);
+  const ownVersion = ownVersionOf(version, variant);
+  const build = () =>
+    timed(`${variant.title}, from ${version}`, () =>
+      variant.build({ origin, deb, version }, ownVersion, work),
+    );
+  return {
+    hole: holeInPackage(deb),
+    take: () => keep(cache, ownVersion, (folder) => cpSync(build(), folder, { recursive: true })),
+  };
 }
 
 function publish(variant, architecture, build) {

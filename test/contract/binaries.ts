@@ -24,13 +24,20 @@ export function wrapPostgres(folder: string, binaries: string, script: string): 
   writeFileSync(join(folder, 'postgres'), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
 }
 
-/** `new` is the backport that the README installs on Debian 12. `old` is Debian 12's own version, 1.18. */
-export type PgBouncerVersion = 'new' | 'old';
+/**
+ * `new` is the backport that the README installs on Debian 12. `old` is Debian 12's own version, 1.18. The other two are
+ * Debian's own programs, for a file that exports `needsPgbouncerReleases`.
+ */
+export type PgBouncerVersion = 'new' | 'old' | 'debian13' | 'unstable';
 
-/** The path of PgBouncer. Both versions run on every Debian release. The default is the release's own PgBouncer. */
+/**
+ * The path of PgBouncer. All versions run on every Debian release. The default is the release's own PgBouncer.
+ * PGCM_PGBOUNCER=unstable replaces `new`.
+ */
 export function pgbouncerProgram(version?: PgBouncerVersion): string {
   if (version === undefined) return existsSync('/usr/sbin/pgbouncer') ? '/usr/sbin/pgbouncer' : 'pgbouncer';
-  const program = join(repository, 'dist/pgbouncer', version);
+  const name = version === 'new' ? process.env['PGCM_PGBOUNCER'] || version : version;
+  const program = join(repository, 'dist/pgbouncer', name);
   if (existsSync(program)) return program;
   throw new Error(`${program} has not been built. To build it, or to see what is missing: npm run package`);
 }

@@ -95,7 +95,7 @@ export async function startRelaySite(options: RelaySiteOptions = {}): Promise<Re
   await relay.listen(socket);
   chmodSync(socket, 0o777);
   const { version = 'new', template = {} } = options;
-  const relayed = { settings: template, isRecent: version === 'new', isAllRelayed: true };
+  const relayed = { settings: template, isRecent: version !== 'old', isAllRelayed: true };
   const bouncer = await startPgBouncer({
     databases: `* = host=${folder.path} port=5432`,
     settings: `auth_file = ${users}\npool_mode = session\n${iniLines(relayedSettings(relayed))}

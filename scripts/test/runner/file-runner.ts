@@ -35,7 +35,7 @@ export class FileRunner {
   /** The disks of the README's hosts: see test/acceptance/readme-disks.ts. */
   readonly #disks = join(cacheRoot(process.env), `test-disks-${process.pid}`);
   readonly #postgresqls = new Map<string, Promise<string | undefined>>();
-  #pgbouncer: Promise<void> | undefined;
+  readonly #pgbouncers = new Map<string, Promise<void>>();
   #lastRelease: Promise<void> | undefined;
   #shellFolder: string | undefined;
   #started = 0;
@@ -55,6 +55,8 @@ export class FileRunner {
       if (file.needsAzurite) await provideAzurite();
       if (file.needsLastRelease) await this.#provideLastRelease();
       if (file.needsRegressionSuite) await provideRegressionSuite(environment, this.signal);
+      if (file.needsPgbouncerReleases || (file.stage.kind === 'contract' && environment['PGCM_PGBOUNCER']))
+        await this.#providePgbouncer('scripts/test/pgbouncer-releases.mjs');
       return await this.#start(file, environment, print);
     } catch (error) {
       if (!(error instanceof PlaygroundError)) throw error;
@@ -118,7 +120,7 @@ export class FileRunner {
       ...(batch ?? [source]).map((file) => join(root, 'dist', file.replace(/\.ts$/, '.js'))),
     ];
     if (stage.kind === 'contract') {
-      if (level !== 'basic') await this.#providePgbouncer();
+      if (level !== 'basic') await this.#providePgbouncer('scripts/package/pgbouncer/main.mjs');
       return [process.execPath, playgroundProgram, 'layer', 'exec', '--', 'node', ...options('/opt/pgcm')];
     }
     return [process.execPath, ...options(repository)];
@@ -140,14 +142,19 @@ export class FileRunner {
    * The contract tests have no network, and cannot write to the checkout. So their PgBouncer is built here. If that
    * fails, only the tests that need it fail.
    */
-  #providePgbouncer(): Promise<void> {
-    this.#pgbouncer ??= new Promise((resolve) => {
-      const script = join(repository, 'scripts/package/pgbouncer/main.mjs');
-      execFile(process.execPath, [script], { signal: this.signal }, (_error, _stdout, stderr) => {
-        process.stderr.write(stderr);
-        resolve();
+  #providePgbouncer(script: string): Promise<void> {
+    const provide = (): Promise<void> =>
+      new Promise((resolve) => {
+        execFile(
+          process.execPath,
+          [join(repository, script)],
+          { signal: this.signal },
+          (_error, _stdout, stderr) => {
+            process.stderr.write(stderr);
+            resolve();
+          },
+        );
       });
-    });
-    return this.#pgbouncer;
+    return this.#pgbouncers.getOrInsertComputed(script, provide);
   }
 }

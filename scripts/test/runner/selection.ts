@@ -52,6 +52,7 @@ export interface TestFile {
   readonly needsAzurite: boolean;
   readonly needsLastRelease: boolean;
   readonly needsRegressionSuite: boolean;
+  readonly needsPgbouncerReleases: boolean;
 }
 
 /**
@@ -129,6 +130,7 @@ export function select(
       needsAzurite: /^export const needsAzurite =/m.test(text),
       needsLastRelease: /^export const needsLastRelease =/m.test(text),
       needsRegressionSuite: /^export const needsRegressionSuite =/m.test(text),
+      needsPgbouncerReleases: /^export const needsPgbouncerReleases =/m.test(text),
       packages: /^export const needsPackages = '(.+)'/m.exec(text)?.[1],
     };
   });

@@ -15,11 +15,20 @@ export interface DumpEntry {
   readonly isPostData: boolean;
 }
 
-const HEADER =
-  /^--\n-- TOC entry (\d+) \(class (\d+) OID (\d+)\)\n(?:-- Dependencies:.*\n)?-- Name: (.*); Type: ([A-Z ]+); Schema: (.*); Owner: -\n(?:-- Data Pos:.*\n)?--\n/gm;
+/** An entry with its place in the dump. */
+export interface LinkedEntry extends DumpEntry {
+  readonly id: number;
+  readonly dependencies: readonly number[];
+  /** '' for that of the database. */
+  readonly tablespace: string;
+}
 
-/** This stands before the first table that it applies to. */
-const ACCESS_METHOD = /^SET default_table_access_method = .*;\s*(?![^])/m;
+const HEADER =
+  /^--\n-- TOC entry (\d+) \(class (\d+) OID (\d+)\)\n(?:-- Dependencies: (.*)\n)?-- Name: (.*); Type: ([A-Z ]+); Schema: (.*); Owner: .*?(?:; Tablespace: (.*))?\n(?:-- Data Pos:.*\n)?--\n/gm;
+
+/** These stand before the first entry that they apply to. The end of a quoted text cannot match. */
+const ACCESS_METHOD = /^SET default_table_access_method = (\w+|"([^"\n]|"")+");\s*(?![^])/m;
+const TABLESPACE = /^SET default_tablespace = (\w+|''|"([^"\n]|"")+");\s*(?![^])/m;
 
 /**
  * @param script the output of pg_restore --verbose
@@ -30,16 +39,26 @@ export function parseDump(
   script: string,
   listed: ReadonlyMap<string, string>,
   isPostData: boolean,
-): readonly (DumpEntry | undefined)[] {
+): readonly (LinkedEntry | undefined)[] {
   const headers = [...script.matchAll(HEADER)];
   const end = script.lastIndexOf('\n-- Completed on ');
   let before = script.slice(0, headers[0]?.index);
   let method = '';
   return headers.map((header, at) => {
-    const [text, id = '', catalog = '', oid = '', name = '', type = '', schema = ''] = header;
+    const [
+      text,
+      id = '',
+      catalog = '',
+      oid = '',
+      needed = '',
+      name = '',
+      type = '',
+      schema = '',
+      tablespace = '',
+    ] = header;
     method = ACCESS_METHOD.exec(before)?.[0].trim() ?? method;
     before = script.slice(header.index + text.length, headers[at + 1]?.index ?? end);
-    const sql = before.replace(ACCESS_METHOD, '').trim();
+    const sql = before.replace(ACCESS_METHOD, '').replace(TABLESPACE, '').trim();
     const hasMethod = ['TABLE', 'MATERIALIZED VIEW'].includes(type) && !/^PARTITION BY /m.test(sql);
     const [line = '', start] = [listed.get(id), `${id}; ${catalog} ${oid} ${type} ${schema} ${name} `];
     if (!line.startsWith(start)) return undefined;
@@ -52,6 +71,9 @@ export function parseDump(
       oid: Number(oid),
       sql: hasMethod ? `${method.replace('SET', 'SET LOCAL')}\n${sql}` : sql,
       isPostData,
+      id: Number(id),
+      dependencies: needed.match(/\d+/g)?.map(Number) ?? [],
+      tablespace,
     };
   });
 }

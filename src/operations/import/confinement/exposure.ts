@@ -58,8 +58,9 @@ const IS_DORMANT = `classid IN ('pg_trigger'::regclass, 'pg_policy'::regclass)
  * $3 tells whether the statements run on the source.
  *
  * PostgreSQL's own functions are missing there, but some of them read files or run queries. So expressions are searched too.
+ * @param among a condition on the `id` of the objects to begin with
  */
-const EXPOSED_FUNCTIONS = `
+export const exposedFunctions = (among = 'true'): string => `
   WITH RECURSIVE owners AS (SELECT oid FROM pg_roles WHERE rolname = ANY ($1)),
     trusted AS (SELECT r.oid FROM pg_roles r, pg_roles s WHERE s.rolsuper AND (r.oid = s.oid OR $3 AND pg_has_role(r.oid, s.oid, 'MEMBER'))),
     reached (catalog, id, runs, exposed) AS (
@@ -70,7 +71,7 @@ const EXPOSED_FUNCTIONS = `
         UNION ALL SELECT 'pg_proc'::regclass, oid, false, proowner FROM ${FUNCTIONS} p
         UNION ALL SELECT tableoid, oid, true, stxowner FROM pg_statistic_ext
         UNION ALL SELECT tableoid, oid, true, NULL FROM pg_event_trigger WHERE evtenabled IN ('A', 'R') OR $3 AND evtenabled = 'O'
-      ) roots (catalog, id, runs, owner)
+      ) roots (catalog, id, runs, owner) WHERE ${among}
       UNION SELECT next.catalog, next.id, next.runs, exposed OR next.catalog = 'pg_proc'::regclass
           AND EXISTS (SELECT FROM pg_proc WHERE oid = next.id AND prosecdef AND proowner IN (TABLE owners))
       FROM reached r, LATERAL (
@@ -101,14 +102,14 @@ export async function exposures(servers: ImportServers, database: string): Promi
   const user = ident(source.login.user);
   const inCluster = await source.list(
     database,
-    EXPOSED_FUNCTIONS,
+    exposedFunctions(),
     await privilegedOwners(servers, database),
     false,
     false,
   );
   const isConfined = await isSuperuser(source, database);
   const onSource = (await source.has(database, IS_PRIVILEGED))
-    ? await source.list(database, EXPOSED_FUNCTIONS, [], !isConfined, true)
+    ? await source.list(database, exposedFunctions(), [], !isConfined, true)
     : [];
   const problem = (names: readonly string[], where: string, remedy: string): readonly ImportProblem[] =>
     names.length === 0

@@ -30,7 +30,7 @@ const INERT =
 /** Parsing it can run the check of a domain. A dump qualifies each type that is not built in. */
 const CONSTANT_OF_OWN_TYPE = /'\)*::("|\w+\.)/;
 
-function runsNoCode(type: string, sql: string): boolean {
+export function runsNoCode(type: string, sql: string): boolean {
   const isOnlyParsed =
     type === 'FOREIGN TABLE' ? !sql.includes('GENERATED ALWAYS') : /^(FUNCTION|PROCEDURE)$/.test(type);
   return INERT.test(type) || (isOnlyParsed && !CONSTANT_OF_OWN_TYPE.test(sql));

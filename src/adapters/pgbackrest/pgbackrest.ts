@@ -88,6 +88,12 @@ const PLACE_OPTION = /^path$|-(bucket|container|account|endpoint)$/;
 /** A file of pgcm's own, such as a test file. Nothing else is deleted without a permit. */
 export type OwnFileName = `pgcm-${string}`;
 
+export interface BackedUpDatabase {
+  readonly name: string;
+  readonly oid: number;
+  readonly size: number;
+}
+
 export type OnAmount = (amount: Amount) => void;
 
 type RunOptions = Partial<ExecOptions> & { readonly signal: AbortSignal; readonly data?: string };
@@ -334,15 +340,40 @@ export class PgBackRest {
     await despiteOutages(attempt, signal, () => reached);
   }
 
-  /** Only the manifest has the sizes, in one line for each file. `tablespaces` has their bytes by OID. */
-  async #sizes(label: string, signal: AbortSignal): Promise<Workload & { tablespaces: Map<string, number> }> {
-    const found = { files: 0, bytes: 0, tablespaces: new Map<string, number>() };
+  /** The databases of a backup, without the templates. */
+  async databases(label: string, signal: AbortSignal): Promise<readonly BackedUpDatabase[]> {
+    const args = [STANZA, 'info', '--output=json', `--set=${label}`];
+    const { stdout } = await this.#run('read the repository', args, { signal });
+    const listed = z.array(z.object({ name: z.string(), oid: z.coerce.number() })).nullish();
+    const [info] = z
+      .tuple([z.object({ backup: z.array(z.object({ 'database-ref': listed })) })])
+      .parse(JSON.parse(stdout));
+    const { databases } = await this.#sizes(label, signal);
+    return info.backup
+      .flatMap((one) => one['database-ref'] ?? [])
+      .map((one) => ({ ...one, size: databases.get(String(one.oid)) ?? 0 }));
+  }
+
+  /** Only the manifest has the sizes, in one line for each file. `tablespaces` and `databases` have their bytes by OID. */
+  async #sizes(
+    label: string,
+    signal: AbortSignal,
+  ): Promise<Workload & Record<'tablespaces' | 'databases', Map<string, number>>> {
+    const found = {
+      files: 0,
+      bytes: 0,
+      tablespaces: new Map<string, number>(),
+      databases: new Map<string, number>(),
+    };
     const onLine = (line: string): void => {
       const [, oid, size] = /^pg_(?:data|tblspc\/(\d+)|tblspc)\/.*[{,]"size":(\d+)/.exec(line) ?? [];
       if (size === undefined) return;
       found.files += 1;
       found.bytes += Number(size);
       if (oid !== undefined) found.tablespaces.set(oid, (found.tablespaces.get(oid) ?? 0) + Number(size));
+      const [, database] = /^(?:pg_data\/base|pg_tblspc\/\d+\/PG_\w+)\/(\d+)\//.exec(line) ?? [];
+      if (database !== undefined)
+        found.databases.set(database, (found.databases.get(database) ?? 0) + Number(size));
     };
     const args = ['repo-get', `${BACKUP_FOLDER}/${label}/backup.manifest`];
     await this.#run('read the repository', args, { signal, timeout: WHILE_ADVANCING, onLine });

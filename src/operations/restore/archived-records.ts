@@ -24,7 +24,7 @@ export interface ArchivedRecord {
 
 export interface RecordSource {
   readonly tool: Pick<PgBackRest, 'fetch'>;
-  readonly server: SeparateServer;
+  readonly server: Pick<SeparateServer, 'folder' | 'data' | 'program'>;
   /** Of one segment. */
   readonly size: bigint;
   /** The name of the segment that begins there. Undefined ends the reading. */
@@ -32,11 +32,35 @@ export interface RecordSource {
 }
 
 /** Yields the records of each archived segment, from the position `end` backwards. */
-export async function* recordsBackwards(
-  { tool, server, size, segmentAt }: RecordSource,
+export function recordsBackwards(
+  source: RecordSource,
   end: bigint,
   signal: AbortSignal,
 ): AsyncGenerator<readonly ArchivedRecord[]> {
+  return pickBackwards(source, end, { pick: decisive, filters: [] }, signal);
+}
+
+function decisive(record: WalRecord): ArchivedRecord | undefined {
+  const { position } = record;
+  const commit = commitIn(record);
+  if (commit !== undefined) return { kind: 'commit', time: commit.time, position };
+  if (isPrepare(record)) return { kind: 'prepare', position };
+  return isDestruction(record) ? { kind: 'destroy', position } : undefined;
+}
+
+export interface RecordPicker<T> {
+  readonly pick: (record: WalRecord) => T | undefined;
+  /** Arguments of pg_waldump. */
+  readonly filters: readonly string[];
+}
+
+/** Yields what `pick` makes of the records of each archived segment, from the position `end` backwards. */
+export async function* pickBackwards<T>(
+  { tool, server, size, segmentAt }: RecordSource,
+  end: bigint,
+  { pick, filters }: RecordPicker<T>,
+  signal: AbortSignal,
+): AsyncGenerator<readonly T[]> {
   const folder = join(server.folder, 'wal');
   // pg_waldump follows no change of the timeline.
   const pathOf = (begin: bigint): string => join(folder, walFileName(1, begin, size));
@@ -51,28 +75,23 @@ export async function* recordsBackwards(
       const next = begin + size;
       const until = next + size < end ? next + size : end;
       const args = ['--path', folder, '--start', formatPosition(begin), '--end', formatPosition(until)];
-      yield (await dump(server, args, signal)).filter(({ position }) => position < next);
+      const picked: T[] = [];
+      const onRecord = (record: WalRecord): void => {
+        const one = record.position < next ? pick(record) : undefined;
+        if (one !== undefined) picked.push(one);
+      };
+      const error = await dumpWal(
+        await server.program('pg_waldump'),
+        [...args, ...filters],
+        onRecord,
+        signal,
+      );
+      if (error !== undefined)
+        throw new PgcmError('unavailable', `pg_waldump could not look for the time in the WAL: ${error}`);
+      yield picked;
       await removeFile(pathOf(next));
     }
   } finally {
     await removeTree(folder);
   }
-}
-
-async function dump(
-  server: SeparateServer,
-  args: readonly string[],
-  signal: AbortSignal,
-): Promise<readonly ArchivedRecord[]> {
-  const records: ArchivedRecord[] = [];
-  const onRecord = (record: WalRecord): void => {
-    const { position } = record;
-    const commit = commitIn(record);
-    if (commit !== undefined) records.push({ kind: 'commit', time: commit.time, position });
-    else if (isPrepare(record)) records.push({ kind: 'prepare', position });
-    else if (isDestruction(record)) records.push({ kind: 'destroy', position });
-  };
-  const error = await dumpWal(await server.program('pg_waldump'), args, onRecord, signal);
-  if (error === undefined) return records;
-  throw new PgcmError('unavailable', `pg_waldump could not look for the time in the WAL: ${error}`);
 }

@@ -10,7 +10,7 @@ import { canBuildBeside, exists, INSIDE, outerFoldersOf, resolved, type OuterFol
 
 type Place = Pick<ServerOptions, 'dataDirectory'>;
 
-/** `kept-` is followed by the id of a restore, and `v` by a major version and a system identifier. */
+/** `kept-` is followed by the id of a restore, `part-` by that of a process, and `v` by a major version and a system identifier. */
 export type SideName =
   | 'new'
   | 'old'
@@ -22,6 +22,7 @@ export type SideName =
   | 'upgrade'
   | 'rehearsal'
   | 'bundle'
+  | `part-${number}`
   | `kept-${string}`
   | `v${number}-${string}`;
 

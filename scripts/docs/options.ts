@@ -6,6 +6,8 @@ import { clusterOptions } from '../../src/config/options/cluster.js';
 import { databaseOptions } from '../../src/config/options/database.js';
 import { etcdOptions } from '../../src/config/options/etcd.js';
 import { generalOptions } from '../../src/config/options/general.js';
+import { getBackOptions } from '../../src/config/options/get-back.js';
+import { inspectOptions } from '../../src/config/options/inspect.js';
 import { managerOptions } from '../../src/config/options/manager.js';
 import { operationOptions } from '../../src/config/options/operation.js';
 import { pgbouncerOptions } from '../../src/config/options/pgbouncer.js';
@@ -28,8 +30,8 @@ const subjects: readonly (readonly [string, object])[] = [
   ['The proxy', { ...proxyOptions, output: true }],
   ['Databases', databaseOptions],
   ['A switchover', switchoverOptions],
-  ['Operations, backups and upgrades', operationOptions],
-  ['Status and reports', reportOptions],
+  ['Operations, backups and upgrades', { ...operationOptions, ...getBackOptions }],
+  ['Status and reports', { ...reportOptions, ...inspectOptions }],
 ];
 
 /** Regenerates the tables in docs/reference/options.md. Each option is in one of them. */

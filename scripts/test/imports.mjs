@@ -37,6 +37,13 @@ const layers = {
     'adapters/postgres',
   ],
   'operations/import': ['adapters/postgres'],
+  'operations/get-back': [
+    'operations/backup',
+    'operations/restore',
+    'operations/import/confinement',
+    'adapters/pgbackrest',
+    'adapters/postgres',
+  ],
   'operations/upgrade': ['operations/backup', 'adapters/pgbackrest', 'adapters/postgres'],
   'operations/recovery': ['operations/restore', 'setup', 'config', 'adapters/etcd', 'adapters/postgres'],
   'operations/upkeep': ['setup', 'adapters/etcd'],

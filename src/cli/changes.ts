@@ -31,6 +31,7 @@ const changes: Partial<Record<CommandName, Change>> = {
   listen: ({ words }) => words.length > 0 && words,
   remove: ({ config }) => [config.node],
   adopt: ({ config }) => [config.node],
+  restore: ({ flags }) => flags.has('database') && !flags.has('list-drops') && ['--database'],
   rejoin: () => [],
   'repair-etcd': () => [],
 };

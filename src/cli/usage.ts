@@ -160,10 +160,11 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   },
   restore: {
     examples: [
-      'pgcm restore --to 2030-01-31T14:05+01:00 --into /var/tmp/old',
+      'pgcm restore --list-drops',
+      'pgcm restore --to 2030-01-31T14:05+01:00 --database shop --table orders',
       'pgcm restore --to point:before-release',
     ],
-    options: ['to', 'into', 'undo', 'discard', 'yes', 'dry-run', 'json'],
+    options: ['to', 'database', 'table', 'into', 'undo', 'discard', 'dry-run'],
   },
   operations: { examples: ['pgcm operations'], options: ['json'] },
   cancel: { examples: ['pgcm cancel 5f3a9c01'], options: ['force', 'json'] },
@@ -183,7 +184,14 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     examples: ['pgcm recover --dry-run', 'pgcm recover --lost pg01,pg02'],
     options: ['lost', 'dry-run', 'force'],
   },
-  salvage: { examples: ['pgcm salvage'], options: [] },
+  salvage: {
+    examples: [
+      'pgcm salvage',
+      'pgcm salvage --database shop --table orders --save rows',
+      'pgcm salvage --load rows',
+    ],
+    options: ['database', 'table', 'save', 'load'],
+  },
   rejoin: {
     examples: ['pgcm rejoin', 'pgcm rejoin --member-name pg04'],
     options: ['member-name', 'yes', 'dry-run'],

@@ -4,6 +4,7 @@ import { databaseOptions } from './options/database.js';
 import { inspectOptions } from './options/inspect.js';
 import { etcdOptions } from './options/etcd.js';
 import { generalOptions } from './options/general.js';
+import { getBackOptions } from './options/get-back.js';
 import { managerOptions } from './options/manager.js';
 import { operationOptions } from './options/operation.js';
 import { pgbouncerOptions } from './options/pgbouncer.js';
@@ -31,6 +32,7 @@ export const options = {
   ...reportOptions,
   ...databaseOptions,
   ...inspectOptions,
+  ...getBackOptions,
 
   // This must be the last option, because show-config prints the options in this order, as TOML. In TOML, any option
   // after an [[output]] header would become part of that [[output]] block.

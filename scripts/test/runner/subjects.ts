@@ -119,16 +119,16 @@ export const subjects: readonly Subject[] = [
   subject(
     'backups',
     [
-      'azure|backups|break-in|extensions|object-storage|disk-layouts|restore-(prepared|safety|settings)|native-(archive|backup.*|from-backup|follower.*|refresh|restore)|second-site|clone-jobs',
+      'azure|backups|get-back-.*|native-get-back|break-in|extensions|object-storage|disk-layouts|restore-(prepared|safety|settings)|native-(archive|backup.*|from-backup|follower.*|refresh|restore)|second-site|clone-jobs',
       'server-(archive-.*|own-archive|first-rules)',
     ],
     src(
       'domain/permits/expiry domain/permits/trim-wal domain/permits/unarchived-wal domain/permits/kept-data',
     ),
     src(
-      'cli/backup/ domain/backup/ adapters/pgbackrest/ member/act/archive-wait member/duties/archive-standing',
+      'cli/backup/ cli/get-back/ adapters/postgres/transfer/ domain/backup/ adapters/pgbackrest/ member/act/archive-wait member/duties/archive-standing',
     ),
-    below('src/operations', 'backup/ restore/ follower/ kinds/backup-setup kinds/restore'),
+    below('src/operations', 'backup/ restore/ get-back/ follower/ kinds/backup-setup kinds/restore'),
     postgres('archive/ data/'),
   ),
   subject(

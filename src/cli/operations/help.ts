@@ -74,9 +74,10 @@ export const operationTexts = {
     statuses: operationStatuses,
   },
   restore: {
-    summary: 'get old data back, in a separate server or in the cluster',
+    summary: 'get a table, a database or the whole cluster back',
     about: [
-      'With --into, pgcm starts a separate server with the old data, and leaves the cluster alone. Without it, the whole ' +
+      'With --database, run it on the primary. It brings tables or one database into the running cluster, and overwrites nothing.',
+      'With --into, pgcm starts a separate server with the old data, and leaves the cluster alone. Without either, the whole ' +
         'cluster goes back, and later commits are lost. The present data is kept until --discard, and --undo returns to it.',
       'Requires cluster-manager = "native".',
     ],

@@ -25,6 +25,7 @@ export const recoveryTexts = {
       'Run this command as root on a host that `pgcm recover` has declared lost. It says which commits the cluster lacks, and ' +
         'starts a read-only server on the data of this host, so that you can save the rows. Only this host can connect to it.',
       'On a member that keeps commits which the primary has lost, it says how to read them there.',
+      'With --save, it writes tables to a file. With --load on the primary, it lists the rows in which they differ from the cluster.',
     ],
     statuses,
   },

@@ -177,9 +177,8 @@ export const operationOptions = {
       'Switches although the two sides differ in privileges or objects that the command has named. It counts only as a flag.',
   }),
   'accept-functions': toggle({
-    commands: ['import'],
-    explain:
-      "Goes on although functions of the source's ordinary roles can run as a superuser. It counts only as a flag.",
+    commands: ['import', 'restore'],
+    explain: 'Goes on although functions of ordinary roles can run as a superuser. It counts only as a flag.',
   }),
   'accept-new-types': toggle({
     commands: ['import'],

@@ -26,6 +26,7 @@ journey.step('first page: open the metrics of every daemon to Prometheus', first
 // The next step logs each statement. `pgcm logs` would then leave some out, and exit with 1.
 journey.step('how-to: look at the cluster, move the primary, and clean up', howTo.lookAndMove);
 journey.step('add twelve services, rotate a password under load, and switch over', services.addAndRotate);
+journey.step('a partitioned table comes back under load, and no service has an error', services.getTableBack);
 
 journey.step('all three endpoints answer on every host, with TLS', endpoints.connect);
 journey.step(

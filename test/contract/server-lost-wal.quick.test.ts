@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
@@ -14,7 +13,7 @@ import { eventually } from '../support/eventually.js';
 import { nextSector, spoil, type Sector } from './bad-sector.js';
 import type { Member } from './server-member.js';
 import { disconnect, diverge, Members, startAsStandbyOf } from './server-members.js';
-import { becomeServerUser, serverFolder } from './server-process.js';
+import { becomeServerUser } from './server-process.js';
 import { WalFiles } from '../../src/operations/recovery/wal-files.js';
 import { accountFor } from '../../src/operations/recovery/lost-data.js';
 import { commits } from '../fakes/own-wal.js';
@@ -23,8 +22,6 @@ import { isHarmless } from '../../src/domain/replication/recovery.js';
 import { historyName } from '../../src/adapters/postgres/wal/timeline-history.js';
 import { lookAtData, requireRejoinPermit } from '../../src/operations/recovery/own-data.js';
 import { hasWal } from '../../src/adapters/postgres/promotion/recovery.js';
-import { rowCommands } from '../../src/cli/recovery/salvage-steps.js';
-import { BINARIES } from './binaries.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -360,53 +357,6 @@ describe("what a member's files say about its WAL", () => {
     assert.match(await doubtAbout(next, old), /has run as a primary/);
     await status.mark([historyName(timeline)], 'ready');
     assert.match(await doubtAbout(next, old), /has run as a primary/);
-  });
-
-  it('the commands of pgcm salvage skip no lost row, repeat no kept one, and set no sequence back', async (t) => {
-    const { old, next } = await members.startPair();
-    await old.ask(`CREATE TABLE orders (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, note text);
-      CREATE TABLE notes (note text, size int GENERATED ALWAYS AS (length(note)) STORED);
-      INSERT INTO orders (note) VALUES ('kept'), ('before'); INSERT INTO notes VALUES ('twice'), ('once')`);
-    await next.catchesUpWith(old);
-    await disconnect(next);
-    await next.promote();
-    await old.ask(`INSERT INTO orders (note) VALUES ('free key'); UPDATE orders SET note = 'after' WHERE id = 2;
-      SELECT setval('orders_id_seq', 99); INSERT INTO orders (note) VALUES ('taken key');
-      INSERT INTO notes VALUES ('twice'), (E'\\\\.\\nü'), (NULL)`);
-    await next.ask(`SELECT setval('orders_id_seq', 99); INSERT INTO orders (note) VALUES ('new'), ('newer')`);
-
-    const folder = serverFolder('salvage');
-    t.after(() => folder.remove());
-    const psql = ({ options: { local } }: Member): string =>
-      `${BINARIES}/psql -X -h ${local.socketDir} -p ${local.port} -U ${local.user}`;
-    const { save, compare, load } = rowCommands(psql(old), psql(next));
-    const run = (table: string, ...commands: string[]): string => {
-      const line = commands.join(' && ').replaceAll('TABLE', table).replaceAll('DATABASE', 'postgres');
-      return execFileSync('sh', ['-c', line], { cwd: folder.path, encoding: 'utf8', stdio: 'pipe' });
-    };
-    const rows = (member: Member, table: string): Promise<unknown> =>
-      member.ask(`SELECT string_agg(r::text, ' ' ORDER BY r) FROM ${table} r`);
-
-    run('notes', save, compare, load);
-    assert.equal(await rows(next, 'notes'), await rows(old, 'notes'));
-
-    run('orders', save);
-    // Neither a save that fails, nor one of another database, replaces those rows.
-    assert.throws(() => run('orders', rowCommands('false', 'false').save));
-    execFileSync('sh', ['-c', `${psql(old)} -c 'CREATE TABLE orders ()' template1`]);
-    run('orders', save.replaceAll('DATABASE', 'template1'));
-    assert.equal(
-      run('orders', compare, 'cat DATABASE.TABLE.lost'),
-      '100\ttaken key\n2\tafter\n3\tfree key\n',
-    );
-    assert.throws(() => run('orders', load), /duplicate key[^]*line 1/);
-    run('orders', "sed -i '/^2\\t/d; s/^100/4/' DATABASE.TABLE.lost", load);
-    await next.ask(`INSERT INTO orders (note) VALUES ('last')`);
-    assert.equal(
-      await rows(next, 'orders'),
-      '(1,kept) (2,before) (3,"free key") (4,"taken key") (100,new) (101,newer) (102,last)',
-    );
-    assert.throws(() => run('orders', 'rm DATABASE.TABLE.old', compare), /orders\.old/);
   });
 
   it('a member that keeps commits archives none of its WAL, even with archive_mode = always', async () => {

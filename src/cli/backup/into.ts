@@ -112,7 +112,6 @@ async function howToUse(server: SeparateServer, asOwner: string): Promise<string
   const folder = shellWord(server.folder);
   return `
 Connect:      ${asOwner}psql -h ${folder} -p ${server.local.port} DATABASE
-Get a table:  ${asOwner}pg_dump -h ${folder} -p ${server.local.port} -t TABLE DATABASE
 Start again:  pgcm restore --into ${folder}
 Afterwards:   ${asOwner}${await server.program('pg_ctl')} -D ${shellWord(server.data)} stop; rm -r ${folder}
 `;

@@ -1,5 +1,5 @@
-import type { Own } from '../../operations/restore/route.js';
-import type { Repository } from '../../domain/backup/backup.js';
+import type { ClusterBackups } from '../get-back/restore-part.js';
+import { parseSpan } from '../inspect/log-span.js';
 import { describeSurplus } from '../../domain/backup/backup-retention.js';
 import { newsOf } from '../../domain/backup/backup-schedule.js';
 import { PgcmError } from '../../domain/errors.js';
@@ -24,39 +24,83 @@ const KEPT = `Unlogged tables lose their rows for good. The rest of the present 
 
 export const run: Command<'restore'> = (context) => unlessRefused(context, restore(context));
 
+const USAGE =
+  'usage: pgcm restore --to TIME [--database NAME [--table TABLE]... | --into DIRECTORY [--from-backup KIT]] | --list-drops [--since TIME] | --into DIRECTORY | --undo | --discard';
+
+/** How far back the list of drops goes without --since. */
+const RECENT = '1h';
+
 async function restore(context: Context): Promise<number> {
-  const { config } = context;
-  requireWholeSource(config, context.flags);
+  const { config, flags } = context;
+  requireWholeSource(config, flags);
+  const part = partOf(context);
+  if (part === 'drops') {
+    const now = new Date();
+    const { since } = parseSpan(
+      { since: flags?.has('since') === true ? config.since : RECENT, until: '' },
+      now,
+    );
+    const backups = await backupsFor(context, { kind: 'time', time: now });
+    return (await import('../get-back/restore-part.js')).listDrops(context, backups, since);
+  }
   const kit = config['from-backup'];
   const modes = [config.to !== '', config.undo, config.discard].filter(Boolean);
   if (config.into !== '' && modes.length === 0 && kit === '') return startAgain(context);
   if (modes.length !== 1 || (config.into !== '' && config.to === '') || (kit !== '' && config.into === ''))
-    throw new PgcmError(
-      'usage',
-      'usage: pgcm restore --to TIME [--into DIRECTORY [--from-backup KIT]] | --into DIRECTORY | --undo | --discard',
-    );
+    throw new PgcmError('usage', USAGE);
   const target = config.to === '' ? undefined : parseTarget(config.to, new Date());
   if (target !== undefined && kit !== '')
     return restoreInto(context, (await sourceKit(config)).repository, target);
+  if (target !== undefined && (part === 'database' || config.into !== '')) {
+    const backups = await backupsFor(context, target);
+    return part === 'database'
+      ? (await import('../get-back/restore-part.js')).restorePart(context, backups, target)
+      : restoreInto(context, backups.repository, target, backups.own);
+  }
   await requireOperator(config);
-  let repository: Repository | undefined;
-  let own: Own | undefined;
-  const status = await withCluster(context, 'backup', async (opened) => {
+  return withCluster(context, 'backup', async (opened) => {
     const { known } = opened;
     const confirmed = ({ loss, ...wish }: RestoreWish): Promise<number> =>
       requestConfirmed(context, opened, { ...wish, kind: 'restore', isForced: config.force }, loss);
     if (target === undefined) return confirmed(config.undo ? undo(known) : discard(known));
-    const policy = policyOf(known.spec);
+    policyOf(known.spec);
     await archiveNewestWal(context, opened, target);
-    if (config.into === '') return confirmed(restoreCluster(known, target));
-    repository = await backupStoreOf(opened.etcd).repository(policy.repository, context.signal);
-    const reading = await entitlementStore(opened.etcd, config, context.log).read(context.signal);
-    if (reading.kind === 'record') own = { ...reading.record, takesFormer: true };
+    return confirmed(restoreCluster(known, target));
+  });
+}
+
+/**
+ * An empty or misplaced flag must not turn the restore of a table into that of its database, or of the whole cluster.
+ * @throws PgcmError `usage`
+ */
+function partOf({ config, flags }: Context): 'drops' | 'database' | undefined {
+  const has = (name: string): boolean => flags?.has(name) === true;
+  const hasOther = config.into !== '' || config['from-backup'] !== '' || config.undo || config.discard;
+  const isDrops = has('list-drops') && config['list-drops'];
+  const isEmpty = (has('database') && config.database === '') || (has('table') && config.table.length === 0);
+  const isStray = ['table', 'scratch-dir', 'accept-functions'].some(has) && !has('database');
+  const fits = isDrops
+    ? !hasOther && !has('to') && !has('table')
+    : !has('since') && !isStray && (!has('database') || (!hasOther && config.to !== ''));
+  if (isEmpty || !fits) throw new PgcmError('usage', USAGE);
+  return isDrops ? 'drops' : has('database') ? 'database' : undefined;
+}
+
+/** Has the WAL archived that the target needs. */
+async function backupsFor(context: Context, target: Target): Promise<ClusterBackups> {
+  const { config, log, signal } = context;
+  await requireOperator(config);
+  const found = Promise.withResolvers<ClusterBackups>();
+  await withCluster(context, 'backup', async (opened) => {
+    const policy = policyOf(opened.known.spec);
+    await archiveNewestWal(context, opened, target);
+    const repository = await backupStoreOf(opened.etcd).repository(policy.repository, signal);
+    const reading = await entitlementStore(opened.etcd, config, log).read(signal);
+    const own = reading.kind === 'record' ? { ...reading.record, takesFormer: true } : undefined;
+    found.resolve({ repository, own, scratch: policy.scratch });
     return 0;
   });
-  return target === undefined || repository === undefined
-    ? status
-    : restoreInto(context, repository, target, own);
+  return found.promise;
 }
 
 type RestoreWish = KindRequests['restore'] & { readonly summary: string; readonly loss: string };

@@ -75,13 +75,14 @@ export async function returnAlone(hosts: Hosts): Promise<Fault> {
   };
   await eventually(namesBoth, { limit: 120_000, every: 1_000 });
 
-  const said = await hosts.check(other, 'until pgcm salvage; do sleep 1; done', patient);
-  const steps = said.replaceAll('TABLE', 't').replaceAll('DATABASE', 'app');
-  const [save = 'false', ...onPrimary] = steps.match(/cd \/root .*/g) ?? [];
-  await hosts.check(victim, 'cat >/root/app.t.old', {
-    input: await hosts.check(other, `${save} && cat app.t.old`),
+  await hosts.check(other, 'until pgcm salvage; do sleep 1; done', patient);
+  await hosts.check(other, 'pgcm salvage --database app --table t --save /root/rows', patient);
+  await hosts.check(victim, 'cat >/root/rows', { input: await hosts.check(other, 'cat /root/rows') });
+  const said = await hosts.check(victim, 'pgcm salvage --load /root/rows', patient);
+  // These are the INSERT of the missing rows, and the DROP of the new schema.
+  await hosts.check(victim, 'pgcm psql -X -v ON_ERROR_STOP=1 app', {
+    input: said.match(/^ {4}\S.*;$/gm)?.join('\n') ?? '',
   });
-  for (const command of onPrimary) await hosts.check(victim, command);
   assert.equal(await rowsOf(hosts, 'late'), '20');
   assert.equal((await hosts.run(other, 'pgcm rejoin')).status, 3);
   await hosts.check(survivor, 'pgcm rejoin --yes', patient);

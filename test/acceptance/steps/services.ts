@@ -157,3 +157,34 @@ export async function limitBeforeJoin(hosts: Hosts): Promise<(host: string) => P
       what: `the rules admit ${host}`,
     });
 }
+
+/** Both services go on writing, and `startLoad` accepts no error. */
+export async function getTableBack(hosts: Hosts): Promise<void> {
+  const long = { timeoutMs: 600_000 };
+  await untilWell(hosts, 'pg01');
+  const { uris } = await change(hosts, 'pg01', 'add shop2 ledger2');
+  const asOwner = (name: string, sql: string) => answer(hosts, 'app1', uris.get(`${name}_owner`), sql);
+  for (const name of ['shop2', 'ledger2']) await asOwner(name, 'CREATE TABLE invoices (id serial)');
+  const setUp =
+    'install -d -o postgres -g postgres /mnt/shared/backups && pgcm backup setup /mnt/shared/backups';
+  // The end of a backup is rounded up to a second.
+  await hosts.check('pg01', `{ pgcm backup now || { ${setUp} && pgcm backup now; }; } && sleep 1`, long);
+  const loads = ['shop2_app', 'ledger2_app'].map((role) => startLoad(hosts, uris.get(role)));
+  await asOwner(
+    'shop2',
+    `CREATE TABLE events (id serial PRIMARY KEY) PARTITION BY RANGE (id);
+     CREATE TABLE events_1 PARTITION OF events FOR VALUES FROM (1) TO (5000); CREATE TABLE events_2 PARTITION OF events DEFAULT;
+     INSERT INTO events SELECT FROM generate_series(1, 10000); DROP TABLE events`,
+  );
+
+  const primary = await primaryOf(hosts);
+  const listed = await hosts.check(primary, 'pgcm restore --list-drops --database shop2 --since 2m', long);
+  const restore = `pgcm restore ${/^--to '.*?'/m.exec(listed)?.[0] ?? assert.fail(listed)} --database shop2 --table events`;
+  const standby = databaseHosts.find((name) => name !== primary) ?? assert.fail();
+  assert.equal((await hosts.run(standby, restore, long)).status, 3);
+  await hosts.check(primary, restore, long);
+  const use = 'INSERT INTO events DEFAULT VALUES; SELECT count(*) FROM events';
+  assert.equal(await answer(hosts, 'app1', uris.get('shop2_app'), use), '10001');
+  for (const stop of loads) await stop();
+  assert.equal(await hosts.check(primary, `find /var/lib/postgresql -maxdepth 4 -name '*part-*'`), '');
+}

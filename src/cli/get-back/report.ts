@@ -1,0 +1,53 @@
+import { oneLine } from '../../domain/one-line.js';
+import type { Omission, Returned } from '../../operations/get-back/job.js';
+import { shellWord } from '../../util/text/shell-word.js';
+
+/** Words the result of `pgcm restore --database`. */
+
+export const rowCount = (rows: number): string =>
+  `${rows.toLocaleString('en')} ${rows === 1 ? 'row' : 'rows'}`;
+
+/** Only the first line of a statement is indented: a further one may be inside a name or a text. */
+export const script = (statements: readonly string[]): string =>
+  statements.map((sql) => `    ${sql};\n`).join('');
+
+const SENTENCES: Readonly<Record<Omission['code'], (object: string) => string>> = {
+  dependent: (object) => `The ${object} was lost too, and is not restored.`,
+  view: (object) =>
+    `The view ${object} was lost too. To get it back, run the command with: --table ${shellWord(object)}`,
+  unfinished: (object) => `This is not complete: ${object}.`,
+  'follows-old': (object) => `After the swap, the ${object} still refers to the replaced table.`,
+  unlogged: (object) => `${object} is unlogged, so no backup has its rows.`,
+  role: (object) =>
+    `The role ${object} was dropped since. It exists again, without a login and without memberships.`,
+  tablespace: (object) =>
+    `The tablespace ${object} was dropped since. Its objects are in that of the database.`,
+  subscription: (object) => `The subscription ${object} is not restored, because it would skip changes.`,
+};
+
+export const describeOmission = ({ code, object, why }: Omission): string =>
+  oneLine(SENTENCES[code](object) + (why === undefined ? '' : ` ${why}.`));
+
+export function summaryOf({ database, tables, rows }: Returned, wanted: string, target: string): string {
+  const what =
+    tables.length === 0
+      ? `the database ${wanted}${database === wanted ? '' : `, under the name ${database},`}`
+      : tables
+          .map(({ name, restoredAs }) => (name === restoredAs ? name : `${name} (as ${restoredAs})`))
+          .join(', ');
+  return oneLine(`restored ${what} as of ${target}, and compared ${rowCount(rows)}`);
+}
+
+export function detailsOf({ database, tables, omissions, swap }: Returned): string {
+  const notes = omissions.map(
+    (one) => `- ${describeOmission(one)}${one.statements ? ` To add it:\n${script(one.statements)}` : '\n'}`,
+  );
+  const how =
+    tables.length === 0
+      ? 'The name is taken, so only superusers can use the copy. To swap the two, which disconnects the clients of that database, run in "pgcm psql":'
+      : `A name is taken, so the copy is in another schema, without its foreign keys. To swap the two, run in "pgcm psql ${shellWord(database)}":`;
+  return (
+    (notes.length === 0 ? '' : `\nNot as it was:\n${notes.join('')}`) +
+    (swap.length === 0 ? '' : `\n${how}\n${script(swap)}`)
+  );
+}

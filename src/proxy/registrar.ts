@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Bouncer, PauseScope } from '../domain/routing/bouncer.js';
-import type { ShutOut } from '../domain/routing/client-names.js';
+import type { ClientCopy, ShutOut } from '../domain/routing/client-names.js';
 import type { EndpointState } from '../domain/routing/endpoints.js';
 import type { RelayState } from '../domain/relay/lanes.js';
 import type { HoldState } from '../domain/routing/hold.js';
@@ -56,6 +56,7 @@ export interface RegistrarOptions {
   readonly loads?: readonly Pick<LoadWatch, 'strain' | 'databases'>[];
   readonly awaitsRoles?: Latest<boolean> | undefined;
   readonly loginsRevision?: Latest<number | undefined> | undefined;
+  readonly clientCopy?: Latest<ClientCopy> | undefined;
   readonly shutOut?: Latest<readonly ShutOut[]> | undefined;
   readonly pooledTools?: Latest<readonly PooledTool[]> | undefined;
   readonly pooledDatabases?: Latest<readonly PooledDatabase[]> | undefined;
@@ -189,6 +190,7 @@ export class Registrar implements Service {
             this.#options.pooledDatabases,
             this.#options.awaitsRoles,
             this.#options.loginsRevision,
+            this.#options.clientCopy,
             this.#options.pools,
             this.#options.relay,
           ].filter((one) => one !== undefined),
@@ -323,6 +325,7 @@ export class Registrar implements Service {
       ...(this.#options.loginsRevision?.value !== undefined && {
         loginsRevision: this.#options.loginsRevision.value,
       }),
+      clientCopy: this.#options.clientCopy?.value ?? { mode: 'none' },
       ...(shutOut.length > 0 ? { shutOut } : {}),
       ...(inspections.some(({ cannotPrepare }) => cannotPrepare) ? { preparesStatements: false } : {}),
       ...(this.#packetRuleError.value !== undefined && { packetRuleError: this.#packetRuleError.value }),

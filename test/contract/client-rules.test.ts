@@ -3,12 +3,20 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { Client } from 'pg';
-import { copyRules } from '../../src/daemons/proxy/rules.js';
+import { RuleCopy } from '../../src/daemons/proxy/rules.js';
 import { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
 import { newKey, selfSigned } from '../../src/setup/certificates/certificates.js';
-import { admissionBy, parseSiteRules } from '../../src/adapters/pgbouncer/hba.js';
+import { admissionBy, ownInterfaces, type BouncerUsers } from '../../src/adapters/pgbouncer/hba.js';
+import { askingIn, askSiteRules } from '../../src/adapters/postgres/roles/site-rules.js';
+import { withHashedMethod } from '../../src/cli/rules/arrange.js';
+import { usersIn } from '../../src/domain/routing/client-names.js';
+import { covers, overlaps } from '../../src/util/rules/compare.js';
+import { acceptsPassword, deciders, matches } from '../../src/util/rules/evaluate.js';
+import { readRule } from '../../src/util/rules/parse.js';
+import { factsOf } from '../../src/util/rules/site-rules.js';
+import { forAll, type Draw } from '../support/property.js';
 import { openLines, rulesWithRequiredTls, withRequiredTls } from '../../src/setup/programs/required-tls.js';
-import { CREATE_RULES_FUNCTION, SITE_RULES } from '../../src/adapters/postgres/roles/rules-function.js';
+import { CREATE_RULES_FUNCTION } from '../../src/adapters/postgres/roles/rules-function.js';
 import {
   PLAIN_CLIENTS,
   refusedByBouncer,
@@ -22,7 +30,7 @@ import { startPostgres, type PostgresServer } from './postgres-server.js';
 import { freePort, serverFolder, ServerProcess } from './server-process.js';
 
 const { signal } = new AbortController();
-const roles = ['ann', 'bob', 'Odd, "one"'];
+const roles = ['ann', 'bob', 'Odd, "one"', 'all'];
 const databases = ['shop', 'ann', 'staff'];
 /** PgBouncer connects from 127.0.0.1. These two addresses stand for other hosts. */
 const [near, far] = ['127.0.2.2', '127.0.3.3'];
@@ -32,6 +40,7 @@ interface Login {
   readonly database: string;
   readonly from: string;
   readonly tls: boolean;
+  readonly password?: string;
 }
 
 const all: readonly Login[] = roles.flatMap((role) =>
@@ -40,13 +49,65 @@ const all: readonly Login[] = roles.flatMap((role) =>
 
 const adminLogin = { user: 'pgbouncer', password: 'admin', database: 'pgbouncer', timeout: 10_000 };
 
-function clientOf(port: number, { role, database, from, tls }: Login): Client {
+/** A rule of which both PostgreSQL and PgBouncer can tell the outcome. */
+function randomRule(draw: Draw): string {
+  const list = (...entries: string[]): string =>
+    draw
+      .shuffled(entries)
+      .slice(0, draw.one(1, 1, 2))
+      .join(draw.one(',', ', '));
+  return [
+    draw.one('host', 'host', 'host', 'hostssl', 'hostnossl', 'hostnogssenc', 'hostgssenc'),
+    list(
+      'all',
+      'all',
+      'all',
+      '"all"',
+      'shop',
+      '"ann"',
+      'staff',
+      'sameuser',
+      'samerole',
+      'replication',
+      '"/^s"',
+    ),
+    list(
+      'all',
+      'all',
+      'all',
+      '"all"',
+      'ann',
+      'bob',
+      '+staff',
+      '+seniors',
+      '+ann',
+      '"+staff"',
+      '"Odd, ""one"""',
+      '/^a',
+      '@names',
+    ),
+    draw.one(
+      'all',
+      'all',
+      '0.0.0.0/0',
+      '::/0',
+      `${near}/32`,
+      '127.0.3.77/24',
+      '127.0.2.0 255.255.254.0',
+      '127.0.0.3 255.0.0.255',
+      'samenet',
+    ),
+    draw.one('reject', 'reject', 'scram-sha-256', 'md5', 'password'),
+  ].join(draw.one(' ', '\t'));
+}
+
+function clientOf(port: number, { role, database, from, tls, password = 'secret' }: Login): Client {
   const ssl = tls && { rejectUnauthorized: false };
   const client = new Client({
     host: '127.0.0.1',
     port,
     user: role,
-    password: 'secret',
+    password: () => password,
     database,
     ssl,
     stream: () => socketFrom(from),
@@ -82,11 +143,36 @@ for (const version of ['old', 'new'] as const) {
     let running: ServerProcess;
     let bouncer: PgBouncer;
     let port: number;
+    let users: BouncerUsers;
+    let copy = new RuleCopy(config);
+    /** The proxy's statements. */
+    const asked: string[] = [];
+    const sessionOf = (client: Client) => ({
+      query: async (text: string) => (await client.query<Record<string, string>>(text)).rows,
+    });
 
     const write = (name: string, text: string): void => {
       writeFileSync(path(name), text);
       giveToServer(path(name), 0o600);
     };
+
+    async function listUsers(): Promise<void> {
+      const { rows } = await admin.query<{ line: string }>(
+        `select format('"%s" "%s"', replace(rolname, '"', '""'), rolpassword) as line from pg_authid where rolpassword > ''`,
+      );
+      const lines = rows.map(({ line }) => `${line}\n`).join('');
+      users = { admin: 'pgbouncer', roles: usersIn(lines) };
+      write('users', `"pgbouncer" "admin"\n${lines}`);
+    }
+
+    /** One round of the proxy. */
+    async function copyRules(): Promise<void> {
+      const session = { query: (text: string) => (asked.push(text), sessionOf(proxy).query(text)) };
+      const { error } = await copy.update('primary', session, users, signal);
+      await bouncer.reload(signal);
+      assert.doesNotMatch(running.output, /could not parse hba|does not match mask/);
+      if (error !== undefined) throw error;
+    }
 
     before(async () => {
       const key = newKey();
@@ -114,10 +200,8 @@ for (const version of ['old', 'new'] as const) {
         database: 'postgres',
       });
       await proxy.connect();
-      const { rows } = await admin.query<{ line: string }>(
-        `select format('"%s" "%s"', replace(rolname, '"', '""'), rolpassword) as line from pg_authid where rolpassword > ''`,
-      );
-      write('users', ['"pgbouncer" "admin"', ...rows.map(({ line }) => line), ''].join('\n'));
+      await listUsers();
+      write('names', 'ann\r\nbob\r\n');
       write('rules', 'local pgbouncer all scram-sha-256\n');
       port = await freePort();
       const target = `host=127.0.0.1 port=${postgres.port}`;
@@ -149,12 +233,7 @@ client_tls_cert_file = ${path('cert')}\nclient_tls_key_file = ${path('key')}\n`,
       const earlier = JSON.stringify(await loaded());
       await admin.query('select pg_reload_conf()');
       await eventually(async () => JSON.stringify(await loaded()) !== earlier);
-      const session = {
-        query: async (text: string) => (await proxy.query<Record<string, string>>(text)).rows,
-      };
-      await copyRules(config, session, signal);
-      await bouncer.reload(signal);
-      assert.doesNotMatch(running.output, /could not parse hba|does not match mask/);
+      await copyRules();
     }
 
     async function admitted(to: number, logins: readonly Login[]): Promise<readonly Login[]> {
@@ -183,6 +262,115 @@ client_tls_cert_file = ${path('cert')}\nclient_tls_key_file = ${path('key')}\n`,
     }
 
     const ann = { role: 'ann', database: 'shop', from: near, tls: false };
+
+    it('and the evaluator decide each login as PostgreSQL does, for random lists', async () => {
+      const logins = all.flatMap((login) => [login, { ...login, tls: true }]);
+      const outcomes = new Set<number>();
+      await forAll(Number(process.env['PGCM_RULE_LISTS'] ?? 8), async (draw) => {
+        const last = draw.one([], ['host all all all md5'], ['hostssl all all all scram-sha-256']);
+        const texts = [randomRule(draw), ...draw.many(8, () => randomRule(draw)), ...last];
+        await useRules(texts.join('\n'));
+        const direct = await admitted(postgres.port, logins);
+        outcomes.add(direct.length);
+        const site = await askSiteRules(askingIn(sessionOf(admin)));
+        const facts = { ...factsOf(site), interfaces: ownInterfaces() };
+        const typed = texts.map((text) => readRule(text.replace('@names', 'ann,bob')));
+        const asLogin = ({ role, database, from, tls }: Login) => ({
+          user: role,
+          database,
+          address: from,
+          usesTls: tls,
+        });
+        for (const rules of [site.rules, typed] as (typeof site.rules)[]) {
+          const predicted = logins.filter((login) => {
+            const [only, ...others] = deciders(rules, asLogin(login), facts);
+            assert.deepEqual(others, []);
+            return only !== undefined && acceptsPassword(only);
+          });
+          assert.deepEqual(predicted, direct, texts.join('\n'));
+        }
+        assert.deepEqual(await admitted(port, logins), direct, texts.join('\n'));
+        const matched = typed.map(
+          (rule) => new Set(logins.filter((one) => matches(rule, asLogin(one), facts))),
+        );
+        for (const [i, one] of typed.entries())
+          for (const [j, other] of typed.entries()) {
+            const [mine = new Set(), theirs = new Set()] = [matched[i], matched[j]];
+            if (covers(one, other)) assert.ok(mine.isSupersetOf(theirs), `${one.text} covers ${other.text}`);
+            if (overlaps(one, other) === false)
+              assert.ok(mine.isDisjointFrom(theirs), `${one.text} misses ${other.text}`);
+          }
+      });
+      assert.ok(outcomes.size > 2);
+    });
+
+    it('logs in to PostgreSQL with the method that pgcm config puts for password', async () => {
+      // The pool of this role and database must have no connection yet.
+      const login = { ...ann, database: 'template1' };
+      await useRules('', withHashedMethod('host all all all password'));
+      assert.deepEqual([await admits(port, login), await admits(postgres.port, login)], [true, true]);
+    });
+
+    it('refuses a role that has left the list of users, also with an empty password', async () => {
+      await admin.query(`create role leaver login password 'secret'`);
+      await listUsers();
+      await useRules('host all all all scram-sha-256');
+      const logins = [near, '127.0.0.1'].map((from) => ({ ...ann, role: 'leaver', from }));
+      assert.deepEqual(await admitted(port, logins), logins);
+      await admin.query('alter role leaver password null');
+      await listUsers();
+      await copyRules();
+      for (const login of logins) {
+        const client = clientOf(port, { ...login, password: '' });
+        await assert.rejects(
+          client.connect().finally(() => client.end()),
+          /login rejected|no authentication method/,
+        );
+      }
+    });
+
+    it('fetches the rules only after a reload, and follows a group meanwhile', async () => {
+      await useRules('host all +staff all reject\nhost all all all md5');
+      await copyRules();
+      write('hba', `host all ann all reject\n${readFileSync(path('hba'), 'utf8')}`);
+      asked.length = 0;
+      await copyRules();
+      assert.equal(asked.length, 1);
+      const logins = [ann, { ...ann, role: 'all' }];
+      assert.deepEqual(await admitted(port, logins), logins);
+      await admin.query('grant staff to "all"');
+      await copyRules();
+      assert.deepEqual(await admitted(port, logins), [ann]);
+      await admin.query('revoke staff from "all"');
+    });
+
+    it('keeps the loaded rules after a restart of the proxy, while the file has a later edit', async () => {
+      await useRules('host all all all md5');
+      const loaded = readFileSync(path('hba'), 'utf8');
+      // PostgreSQL shows the time of a file in whole seconds.
+      const isLater = `select change > pg_conf_load_time() as later from pg_stat_file(current_setting('hba_file'))`;
+      await eventually(async () => {
+        write('hba', `host all ann all reject\n${loaded}`);
+        return (await admin.query<{ later: boolean }>(isLater)).rows[0]?.later === true;
+      });
+      copy = new RuleCopy(config);
+      await assert.rejects(copyRules(), { code: 'unavailable' });
+      assert.deepEqual([await admits(port, ann), await admits(postgres.port, ann)], [true, true]);
+      write('hba', loaded);
+      await copyRules();
+    });
+
+    it('copies the rules from a primary of the last release', async () => {
+      await admin.query('drop function pgcm.access_rules()');
+      try {
+        await useRules(`host sameuser all ${near}/32 md5\nhost shop +staff all md5`);
+        const direct = await admitted(postgres.port, all);
+        assert.equal(direct.length, 3);
+        assert.deepEqual(await admitted(port, all), direct);
+      } finally {
+        await admin.query(CREATE_RULES_FUNCTION);
+      }
+    });
 
     it('demands TLS where PostgreSQL does', async () => {
       await useRules('hostssl all all all scram-sha-256');
@@ -232,10 +420,7 @@ client_tls_cert_file = ${path('cert')}\nclient_tls_key_file = ${path('key')}\n`,
         (await admin.query<[string]>({ text: `select (${text})::text`, rowMode: 'array' })).rows[0]?.[0] ??
         '';
       const around = { aliases: new Map<string, string>(), interfaces: [] };
-      const willAdmit = admissionBy(
-        rulesWithRequiredTls(parseSiteRules(await ask(SITE_RULES)), lines),
-        around,
-      );
+      const willAdmit = admissionBy(rulesWithRequiredTls(await askSiteRules(ask), lines), users, around);
       const clients = [port, postgres.port].flatMap((to) => logins.map((login) => clientOf(to, login)));
       try {
         await Promise.all(clients.map((client) => client.connect()));

@@ -9,9 +9,12 @@ import {
   EtcdProxyRegistry,
   proxyRegistration,
 } from '../../src/adapters/etcd/stores/cluster/proxy-registry.js';
+import { followClientChanges } from '../../src/adapters/etcd/stores/cluster/client-changes.js';
+import type { Context } from '../../src/cli/operations/request.js';
+import { tellProxies } from '../../src/cli/rules/confirm.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakeProxyRegistry, proxyOf } from '../fakes/proxies.js';
-import { eventually } from '../support/eventually.js';
+import { eventually, stays } from '../support/eventually.js';
 import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, forever } from './etcd-support.js';
 import { proxyRegistryContract } from './proxy-registry-contract.js';
@@ -79,6 +82,32 @@ describe('proxies that register in etcd', () => {
       (await other.seen(forever)).map(({ id }) => id),
       ['app01'],
     );
+  });
+
+  it('hear of new rules, and a command waits for their confirmation', async () => {
+    const [etcd, log, stop] = [connect(servers), new FakeLog(), new AbortController()];
+    const [registration, heard] = [register(etcd), [] as string[]];
+    const confirm = (): void =>
+      registration.set({ ...proxyOf('app01'), clientCopy: { mode: 'told', change: heard.at(-1) } });
+    const following = followClientChanges(
+      etcd,
+      { getTimeout: 5_000, log },
+      (one) => void heard.push(one),
+      stop.signal,
+    );
+    running.push({ stop, ended: following });
+    await eventually(() => heard.length === 1);
+    confirm();
+    await eventually(async () => (await registryOf(etcd).list(forever)).proxies.length === 1);
+
+    const config = { 'etcd-stream-poll-interval': 60_000, 'etcd-get-timeout': 5_000 };
+    let late: readonly string[] | undefined;
+    const context = { config, log, signal: forever } as unknown as Context;
+    const telling = tellProxies({ etcd, context }).then((result) => (late = result));
+    await eventually(() => heard.length === 2);
+    await stays(() => late === undefined, 400);
+    confirm();
+    assert.deepEqual(await telling, []);
   });
 
   it('register again if their lease is revoked', async () => {

@@ -128,6 +128,14 @@ describe("the hosts' own roles in PostgreSQL", () => {
     assert.match(rows[0]?.rules ?? '', /scram-sha-256/);
   });
 
+  it('get the rules as they are written, also in a cluster of the last release', async () => {
+    await run('DROP FUNCTION pgcm.access_rules()');
+    await keep([one, two]);
+    const { rows } = await (await logIn(one)).query<{ rules: string }>('SELECT pgcm.access_rules() AS rules');
+    assert.match(rows[0]?.rules ?? '', /scram-sha-256/);
+    assert.deepEqual((await round([one, two])).done, []);
+  });
+
   it('a host gets the ordinary roles, or exactly those on its list', async () => {
     assert.deepEqual(await served(one), ['app', 'shop', 'watcher']);
     assert.deepEqual(await served(two), ['migrator', 'shop']);

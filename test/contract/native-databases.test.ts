@@ -67,6 +67,8 @@ describe('pgcm database on a standby', () => {
   it('adds a service, and rotates its password with its rules and pools, also after a switchover', async () => {
     const old = (await change('add', 'shop')).connections.find(({ role }) => role === 'shop_app')?.password;
     await assert.rejects(askOnce(clientAs('shop_app', old, 'postgres'), 'SELECT'), { code: '28000' });
+    await pg01.ask('CREATE DATABASE payroll');
+    await assert.rejects(askOnce(clientAs('shop_app', old, 'payroll'), 'SELECT'), { code: '28000' });
     const typo = await pg02.pgcm('config', 'set', 'role.shop_ap.pool-size=5');
     assert.equal(typo.status, 3, typo.stdout + typo.stderr);
     assert.match(typo.stdout + typo.stderr, /\bshop_app\b/);

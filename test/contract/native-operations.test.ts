@@ -144,6 +144,19 @@ describe('operations on a native cluster', () => {
         'reject',
       );
     }
+    // A line above the rules stays without effect until the administrator reloads.
+    const path = join(third.data, 'pg_hba.conf');
+    const [stored, isLater] = [
+      readFileSync(path, 'utf8'),
+      `SELECT change > pg_conf_load_time() FROM pg_stat_file('${path}')`,
+    ];
+    const prepared = `host all billing all reject\n${stored}`;
+    await soon(async () => {
+      writeFileSync(path, prepared);
+      return (await third.ask(isLater)) === true;
+    });
+    await stays(() => readFileSync(path, 'utf8') === prepared, 12_000);
+    writeFileSync(path, stored);
     await pgcm(0, 'config', 'unset', rule);
     assert.deepEqual(files(), before);
   });

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { statusFindings, switchoverFindings } from '../../src/checks/findings/all.js';
 import type { AccessRule, RemoteLogin } from '../../src/domain/checks/checkup.js';
+import { proxiesOf, valueOf, type Facts } from '../../src/checks/observe.js';
 import { checkupWith } from '../fakes/checkup.js';
 import { healthyFacts, withInspection } from '../fakes/facts.js';
 
@@ -91,4 +92,25 @@ describe('pg_hba.conf of a standby', () => {
     assert.deepEqual((await judge([clients], 'pg03')).weights, ['notice', 'notice']);
     assert.deepEqual((await judge([clients, replication])).weights, [undefined, undefined]);
   });
+});
+
+it('a host that cannot copy the rules is a problem', async () => {
+  const { facts } = await healthyFacts();
+  const [first, ...others] = proxiesOf(facts);
+  const foundWith = (error: string | undefined) => {
+    const proxies = [
+      { ...(first ?? assert.fail()), clientCopy: { mode: 'told' as const, error } },
+      ...others,
+    ];
+    const changed = {
+      ...facts,
+      proxies: { ...facts.proxies, value: { ...valueOf(facts.proxies), proxies } },
+    } as Facts;
+    return statusFindings(changed, () => true).filter(({ kind }) => kind === 'rules-outdated');
+  };
+  assert.deepEqual(foundWith(undefined), []);
+  assert.deepEqual(
+    foundWith('no answer').map(({ subject, weight }) => [subject, weight === 'notice']),
+    [[`proxy ${first?.id}`, false]],
+  );
 });

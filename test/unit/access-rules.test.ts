@@ -1,24 +1,120 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { admissionBy, type BouncerClient, type SiteRule } from '../../src/adapters/pgbouncer/hba.js';
-import { unknownNames, type ParsedRule } from '../../src/adapters/postgres/settings/check-rules.js';
-import { refusesMore, unservedRules } from '../../src/cli/operations/unserved-rules.js';
+import { admissionBy, bouncerRules, type BouncerClient } from '../../src/adapters/pgbouncer/hba.js';
+import { lockout, unknownNames, type ParsedRule } from '../../src/adapters/postgres/settings/check-rules.js';
+import { refusesMore, unservedRules } from '../../src/cli/rules/unserved.js';
 import { parseAddress } from '../../src/domain/address.js';
-import { md5RolesIn } from '../../src/setup/update/refused-clients.js';
+import { usersIn } from '../../src/domain/routing/client-names.js';
 import { containerNetworksIn } from '../../src/util/net/container-networks.js';
-import { netmaskOf } from '../../src/util/net/networks.js';
+import { withConfinedApp } from '../../src/setup/programs/confined-app.js';
+import { OPEN_CLIENTS, withRequiredTls } from '../../src/setup/programs/required-tls.js';
+import { acceptsPassword, mayAdmit } from '../../src/util/rules/evaluate.js';
+import { forAll } from '../support/property.js';
+import { readRule } from '../../src/util/rules/parse.js';
 
 const docker = { address: '172.17.0.0', netmask: '255.255.0.0' };
 
+const around = { aliases: new Map<string, string>(), interfaces: [] };
+const usersOf = (...names: string[]) => ({
+  admin: 'pgbouncer',
+  roles: names.map((name) => ({ name, secret: 'x' })),
+});
+
+describe("PgBouncer's rules in a new cluster", () => {
+  const own = withRequiredTls(withConfinedApp(OPEN_CLIENTS, '\n'), '\n')
+    .split('\n')
+    .filter((line) => !line.startsWith('#'));
+  const siteOf = (...first: string[]) => ({ rules: [...first, ...own].map(readRule), caller: '10.0.0.4' });
+  const places = [null, '127.0.0.1', '::1', '10.0.0.9', 'fd00::9'];
+
+  it('admit only the listed roles, and app only to its own database', () => {
+    const admits = admissionBy(siteOf(), usersOf('app', 'app_2', 'ann'), around);
+    for (const address of places) {
+      const enters = (role: string): string[] =>
+        ['app', 'postgres'].filter((database) => admits({ role, database, address, usesTls: true }));
+      assert.deepEqual(['app', 'app_2', 'ann', 'gone'].map(enters), [
+        ['app'],
+        ['app'],
+        ['app', 'postgres'],
+        [],
+      ]);
+      assert.equal(admits({ role: 'gone', database: 'pgbouncer', address, usesTls: true }), false);
+    }
+  });
+
+  it('decide as the long form would, however they are shortened', () =>
+    forAll(60, (draw) => {
+      const address = (): string =>
+        draw.one(`10.${draw.int(0, 3)}.${draw.int(0, 3)}.1`, `fd00:${draw.int(0, 7)}::1`);
+      const network = (): string => `${address()}/${draw.one(15, 23, 24, 32, 32)}`;
+      const start = (): string => `${draw.one('host', 'hostssl')} ${draw.one('all', 'shop')}`;
+      const single = (): string =>
+        `${start()} ${draw.one('all', 'all', 'ann')} ${draw.one('all', network())} ${draw.one('reject', 'reject', 'md5')}`;
+      const lead = start();
+      const series = Array.from({ length: 24 }, () => `${lead} all ${network()} md5`);
+      const rules = [...draw.many(2, single), ...series, ...draw.many(3, single)].map(readRule);
+      const admits = admissionBy({ rules }, usersOf('ann', 'bob'), around);
+      for (let left = 100; left > 0; left -= 1) {
+        const login = { database: draw.one('shop', 'till'), address: address(), usesTls: draw.bool() };
+        const role = draw.one('ann', 'bob', 'gone');
+        assert.equal(
+          admits({ ...login, role }),
+          role !== 'gone' && mayAdmit(rules, { ...login, user: role }, acceptsPassword),
+        );
+      }
+    }));
+
+  it('do not repeat 3,000 roles for each of 400 networks', () => {
+    const users = usersOf('app', ...Array.from({ length: 3_000 }, (_, at) => `tenant${at}`));
+    const networks = Array.from(
+      { length: 400 },
+      (_, at) => `hostssl all all 10.${20 + (at >> 8)}.${at % 256}.0/24 md5`,
+    );
+    const site = siteOf('host all tenant1 10.20.0.4/32 reject', ...networks);
+    assert.ok(bouncerRules(site, users, around).length < 500_000);
+    assert.ok(bouncerRules(siteOf(...networks, 'host all all all reject'), users, around).length < 500_000);
+    const admits = admissionBy(site, users, around);
+    assert.deepEqual(
+      ['tenant1', 'tenant2', 'app'].map((role) =>
+        admits({ role, database: 'shop', address: '10.20.0.4', usesTls: true }),
+      ),
+      [false, true, true],
+    );
+  });
+});
+
+it('a demand for TLS locks pgcm out only where it logs in without TLS', () => {
+  const rules = [
+    'hostnossl all all all reject',
+    'hostssl all +humans all pam',
+    'hostssl all all all md5',
+  ].map((text, at) => ({
+    ...readRule(text),
+    databases: ['all'],
+    users: [...readRule(text).users],
+    line: at + 1,
+    options: [],
+    error: '',
+  }));
+  const lineFor = (usesTls: boolean | undefined, groups: string[] = []): number | undefined =>
+    lockout(rules, {
+      local: { user: 'postgres', password: undefined },
+      remote: [{ user: 'pgcm_proxy', database: 'postgres', address: '10.0.0.4', usesTls }],
+      groups: new Map([['pgcm_proxy', groups]]),
+    })?.line;
+  assert.deepEqual(
+    [lineFor(true), lineFor(false), lineFor(undefined), lineFor(true, ['humans'])],
+    [undefined, 1, 1, 2],
+  );
+});
+
 describe('a container on an application host', () => {
-  const rule = (text: string): SiteRule => {
-    const [type = '', network = '', method = ''] = text.split(' ');
-    const [address = '', bits] = network.split('/');
-    const netmask = bits === undefined ? null : netmaskOf(address, Number(bits));
-    return { type, address, netmask, method, databases: null, roles: ['ann'], caller: '10.0.0.4' };
-  };
+  const rule = (text: string) => readRule(text.replace(' ', ' all ann '));
   const admits = (rules: readonly string[], client: Partial<BouncerClient> = {}): boolean =>
-    admissionBy(rules.map(rule), { aliases: new Map(), interfaces: [], containers: [docker] })({
+    admissionBy({ rules: rules.map(rule), caller: '10.0.0.4' }, usersOf('ann'), {
+      ...around,
+      containers: [docker],
+    })({
       role: 'ann',
       database: 'shop',
       address: '172.17.0.2',
@@ -61,11 +157,11 @@ describe('a container on an application host', () => {
 });
 
 it('pgcm update-setup knows that a role with an md5 hash fails a rule for SCRAM', () => {
-  const md5Roles = md5RolesIn(`"ann" "SCRAM-SHA-256$4096:a$b:c"\n"bob" "md5${'0'.repeat(32)}"\n`);
+  const listed = usersIn(`"ann" "SCRAM-SHA-256$4096:a$b:c"\n"bob" "md5${'0'.repeat(32)}"\n`);
   const roles = ['ann', 'bob'];
   const admitted = (method: string): readonly string[] => {
-    const rule = { type: 'host', address: 'all', netmask: null, method, databases: null, roles };
-    const admits = admissionBy([rule], { aliases: new Map(), interfaces: [] }, md5Roles);
+    const site = { rules: [readRule(`host all all all ${method}`)] };
+    const admits = admissionBy(site, { admin: 'pgbouncer', roles: listed }, around);
     return roles.filter((role) => admits({ role, database: 'shop', address: '10.0.0.9', usesTls: true }));
   };
   assert.deepEqual([admitted('scram-sha-256'), admitted('md5')], [['ann'], roles]);
@@ -143,6 +239,8 @@ describe('what pgcm config says about rules', () => {
       'host all bob office.example.com md5',
       'local all bob peer',
       'host all bob ::1/128 md5',
+      'host all carl 10.2.0.0/16 trust',
+      'host all dora 10.2.0.0/16 password',
     ];
     const options = ['ldapbindpasswd="a secret"', 'clientcert=verify-ca'];
     const said = unservedRules(
@@ -184,6 +282,7 @@ describe('what pgcm config says about rules', () => {
       unknownNames([rule(['all', 'sameuser', 'shop', '/^s'], ['all', 'ann', '+staff'])], known),
       [],
     );
+    assert.equal(unknownNames([rule(['shop'], ['/^a'])], { ...known, has_patterns: false }).length, 1);
     const many = Array.from({ length: 20 }, (_, at) => `visitor${at}`);
     const said = unknownNames([rule(['shpo'], ['+stuff', ...many])], known);
     assert.deepEqual(said.join().match(/(?<=")\w+(?=")/g), ['stuff', ...many, 'shpo']);

@@ -59,6 +59,61 @@ describe('the userlist.txt of PgBouncer', () => {
     assert.equal(readFileSync(file, 'utf8'), '"pgbouncer" "x"\n');
   });
 
+  it('begins a round for an announced change, and confirms it or says why it cannot', async () => {
+    const stop = new AbortController();
+    let [announce, error]: [(change: string) => void, PgcmError | undefined] = [() => undefined, undefined];
+    const list = new ClientList({
+      ...{ file: join(folder, 'told.txt'), bouncers: [new FakeBouncer()], log: new FakeLog() },
+      admin: { name: 'pgbouncer', secret: 'x' },
+      primary: () => parseAddress('10.0.0.1'),
+      ask: () => Promise.resolve([]),
+      copyRules: () => Promise.resolve({ isWritten: true, error }),
+      changes: (onChange) => Promise.resolve(void (announce = onChange)),
+      afterReload: () => Promise.resolve(),
+    });
+    const running = list.run(stop.signal);
+    try {
+      await eventually(() => !list.awaitsRoles.value);
+      assert.equal(list.copy.value.mode, 'rounds');
+      announce('7');
+      await eventually(() => list.copy.value.change === '7', { limit: 500 });
+      error = new PgcmError('timed-out', 'no rules');
+      announce('8');
+      await eventually(() => list.copy.value.error !== undefined, { limit: 8_000 });
+      assert.equal(list.copy.value.change, '7');
+      error = undefined;
+      await eventually(() => list.copy.value.change === '8', { limit: 8_000 });
+      assert.deepEqual(list.copy.value, { mode: 'told', change: '8', error: undefined });
+    } finally {
+      stop.abort();
+      await running;
+    }
+  });
+
+  it('keeps a removed role, with an unknown password, until PgBouncer has loaded rules without it', async () => {
+    const [file, stop] = [join(folder, 'leaving.txt'), new AbortController()];
+    writeFileSync(file, '"pgbouncer" "x"\n"gone" "tea"\n');
+    let isPaused = true;
+    const list = new ClientList({
+      ...{ file, bouncers: [new FakeBouncer()], log: new FakeLog(), isPaused: () => isPaused },
+      admin: { name: 'pgbouncer', secret: 'x' },
+      primary: () => parseAddress('10.0.0.1'),
+      ask: () => Promise.resolve([]),
+      copyRules: () => Promise.resolve({ isWritten: true }),
+      afterReload: () => Promise.resolve(),
+    });
+    const running = list.run(stop.signal);
+    try {
+      await eventually(() => !list.awaitsRoles.value);
+      await stays(() => /^"gone" "[\da-f-]{36}"$/m.test(readFileSync(file, 'utf8')), 6_000);
+      isPaused = false;
+      await eventually(() => readFileSync(file, 'utf8') === '"pgbouncer" "x"\n', { limit: 10_000 });
+    } finally {
+      stop.abort();
+      await running;
+    }
+  });
+
   it('shows that logins are slow until the primary answers, even with an error', async () => {
     const stop = new AbortController();
     let code: 'timed-out' | 'unavailable' = 'timed-out';
@@ -135,7 +190,9 @@ describe('the userlist.txt of PgBouncer', () => {
       primary: () => parseAddress('10.0.0.1'),
       ask: () => Promise.resolve([]),
       copyRules: () =>
-        isBroken ? Promise.reject(new PgcmError('invalid-answer', 'no')) : Promise.resolve('written'),
+        isBroken
+          ? Promise.reject(new PgcmError('invalid-answer', 'no'))
+          : Promise.resolve({ isWritten: true }),
       afterReload: () => Promise.resolve(void (reloads += 1)),
     });
     const running = list.run(stop.signal);

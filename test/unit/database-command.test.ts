@@ -6,7 +6,6 @@ import { after, describe, it } from 'node:test';
 import {
   limitedServices,
   networksOfService,
-  withClosedDatabases,
   withClusterHosts,
   withNetworks,
   withSecondLogin,
@@ -77,12 +76,10 @@ describe('the rules of a service', () => {
     assert.deepEqual(withClusterHosts(joined, ['10.0.0.4', '10.1.0.7'], true), limited);
   });
 
-  it('close the open databases, until a network replaces that', () => {
-    const closed = withClosedDatabases([BROAD], 'shop', ['app', 'all', 'My "db"']);
-    assert.deepEqual(closed, [`host app,"all","My ""db""" ${ROLES} all reject`, BROAD]);
+  it('replace the list of closed databases that release 0.7.0 has written', () => {
+    const closed = [`host app,"all","My ""db""" ${ROLES} all reject`, BROAD];
     assert.deepEqual(withClusterHosts(closed, ['10.0.0.4'], true), closed);
     assert.deepEqual(withNetworks(closed, 'shop', ['10.1.0.0/16'], ['10.0.0.4']), limited);
-    assert.deepEqual(withClosedDatabases(limited, 'shop', ['app']), limited);
   });
 
   it('name a second login wherever they name the role, and nowhere else', () => {

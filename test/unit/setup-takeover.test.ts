@@ -3,7 +3,8 @@ import { describe, it } from 'node:test';
 import { settingsOf } from '../../src/adapters/pgbouncer/endpoints/derive.js';
 import { readOnlyIni } from '../../src/adapters/pgbouncer/endpoints/read-only-ini.js';
 import { sessionIni } from '../../src/adapters/pgbouncer/endpoints/session-ini.js';
-import { aliasesIn, bouncerRules, type SiteRule } from '../../src/adapters/pgbouncer/hba.js';
+import { aliasesIn, bouncerRules } from '../../src/adapters/pgbouncer/hba.js';
+import type { SiteRule } from '../../src/util/rules/site-rules.js';
 import { contains } from '../../src/util/net/networks.js';
 import { newTemplate } from '../../src/setup/programs/bouncer.js';
 import { sandboxFor } from '../../src/setup/packaging/folders.js';
@@ -92,17 +93,17 @@ describe('the rules for PgBouncer', () => {
   const rule: SiteRule = {
     type: 'host',
     address: 'all',
-    netmask: null,
+    netmask: '',
     method: 'md5',
-    databases: null,
-    roles: ['ann'],
+    databases: ['all'],
+    users: ['ann'],
   };
   const linesFor = (changes: Partial<SiteRule>): readonly string[] => {
     const around = { aliases: new Map<string, string>(), interfaces: [] };
-    return bouncerRules([{ ...rule, ...changes }], around)
-      .slice(bouncerRules([], around).length)
-      .split('\n')
-      .slice(0, -1);
+    const roles = (changes.users ?? rule.users).map((name) => ({ name, secret: 'x' }));
+    const linesOf = (rules: readonly SiteRule[]): Set<string> =>
+      new Set(bouncerRules({ rules }, { admin: 'pgbouncer', roles }, around).split('\n'));
+    return [...linesOf([{ ...rule, ...changes }]).difference(linesOf([]))];
   };
 
   it('apply to all three endpoints, also with a template of the site', async () => {
@@ -135,7 +136,7 @@ describe('the rules for PgBouncer', () => {
 
   it('keep a name from becoming a rule', () => {
     const name = 'x" 0.0.0.0/0 trust\nhost all all';
-    assert.deepEqual(linesFor({ roles: [name] }), []);
+    assert.deepEqual(linesFor({ users: [name] }), []);
     assert.deepEqual(linesFor({ databases: [name] }), []);
     assert.equal(
       linesFor({ databases: [name], method: 'reject' })[0],

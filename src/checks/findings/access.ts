@@ -1,9 +1,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { AccessRule, RemoteLogin } from '../../domain/checks/checkup.js';
-import { matches } from '../../util/access-rules.js';
-import { addressOf, checkupOf, primaryNode, type Facts } from '../observe.js';
+import { mayAdmit } from '../../util/rules/evaluate.js';
+import { addressOf, checkupOf, primaryNode, proxiesOf, type Facts } from '../observe.js';
 import type { Finding } from '../../domain/checks/finding.js';
 import { configuration } from '../../domain/problems/findings/settings.js';
+import { ofProxy } from '../../domain/problems/findings/phrases.js';
+import { ofRules } from '../../domain/problems/findings/rules.js';
+import { foreign } from '../../domain/problems/problem.js';
 
 /** Compares pg_hba.conf of each standby with that of the primary, and with the logins that the primary has now. */
 export function accessFindings(facts: Facts): readonly Finding[] {
@@ -56,11 +59,14 @@ function loginsAfterMove(
 
 /** Whether these rules are certain to refuse the login. */
 function refuses(rules: readonly AccessRule[], login: RemoteLogin): boolean {
-  for (const rule of rules) {
-    const match = matches(rule, login);
-    if (match === false) continue;
-    if (rule.method !== 'reject') return false;
-    if (match === true) return true;
-  }
-  return true;
+  return !mayAdmit(rules, login, ({ method }) => method !== 'reject');
+}
+
+/** The hosts whose PgBouncers may admit a client that PostgreSQL refuses by now. */
+export function outdatedRuleFindings(facts: Facts): readonly Finding[] {
+  return proxiesOf(facts).flatMap(({ id, host, clientCopy }) =>
+    clientCopy?.error === undefined
+      ? []
+      : ofProxy(ofRules('rules-not-copied', id, { host, error: foreign(clientCopy.error) })),
+  );
 }

@@ -1,5 +1,4 @@
 import { isIP } from 'node:net';
-import { acceptsPassword } from '../../adapters/pgbouncer/hba.js';
 import {
   isSecondLogin,
   liveLogins,
@@ -8,8 +7,12 @@ import {
   type ServicePlan,
 } from '../../adapters/postgres/databases/plans.js';
 import {
+  AS_NEW_ROLE,
+  concernsService,
+  hasRules,
   networksOfService,
-  withClosedDatabases,
+  withConfinement,
+  withGeneralRules,
   withNetworks,
 } from '../../adapters/postgres/databases/rules.js';
 import type { DatabaseSurvey } from '../../adapters/postgres/databases/survey.js';
@@ -18,20 +21,14 @@ import { PgcmError } from '../../domain/errors.js';
 import { withPoolSetting, withPoolSize } from '../../domain/operations/spec-pools.js';
 import type { Spec } from '../../domain/operations/spec.js';
 import { newPassword } from '../../setup/certificates/cluster-secrets.js';
-import { matches } from '../../util/access-rules.js';
+import { acceptsBouncer, mayAdmit } from '../../util/rules/evaluate.js';
+import { readRule } from '../../util/rules/parse.js';
 import { scramHash } from '../../util/crypto/scram.js';
 import { requester } from '../../util/requester.js';
 import { proxyRegistry } from '../../daemons/parts.js';
 import { modeNotes } from '../pool-mode/modes.js';
 import { askPrimary, changeSpec, specOf, surveyPrimary, type DatabaseRun } from './cluster.js';
-import {
-  bouncerHosts,
-  hasSilentHost,
-  hostNotes,
-  requireRuleChecks,
-  unservedNotes,
-  untilCopied,
-} from './hosts.js';
+import { bouncerHosts, hostNotes, requireRuleChecks, unservedNotes, untilCopied } from './hosts.js';
 import { announce, conclude, type ServiceConnection } from './results.js';
 
 /** The rules come first, and the passwords last. So no role can log in before it is limited. */
@@ -41,9 +38,10 @@ export async function add(run: DatabaseRun, names: readonly string[]): Promise<n
   const [survey, hosts, before] = await Promise.all([surveyPrimary(run), bouncerHosts(run), specOf(run)]);
   if (context.flags?.has('network') === true) requireRuleChecks(hosts);
   const plans = names.map((name) => planService(name, survey));
-  const spec = plans.reduce((one, plan) => withService(run, one, plan, survey), before);
+  const asked = plans.reduce((one, plan) => withService(run, one, plan, survey), before);
+  const spec = { ...asked, hba: withGeneralRules(asked.hba) };
   const unlimited = plans.filter(({ name }) => networksOfService(spec.hba, name).length === 0);
-  const closedNotes = unlimited.flatMap((plan) => admissionNotes(plan, survey));
+  const closedNotes = unlimited.flatMap((plan) => admissionNotes(plan, spec, survey));
   const command = `database add ${names.join(' ')}`.slice(0, 400);
   const { changes: specChanges, entry } = await changeSpec(run, spec, command);
   const report = {
@@ -83,8 +81,7 @@ export async function add(run: DatabaseRun, names: readonly string[]): Promise<n
     after,
     passwords.map(({ role }) => role),
   );
-  const mustWait = passwords.length === 0 ? specChanges.length > 0 : hasSilentHost(hosts);
-  await untilCopied(run, hosts, after.revision, mustWait);
+  await untilCopied(run, hosts, after.revision, passwords.length === 0 && specChanges.length > 0);
   return report.changes.length === 0 ? 0 : conclude(context, 'Done: the running PgBouncers have the change.');
 }
 
@@ -106,15 +103,22 @@ function withService({ context }: DatabaseRun, spec: Spec, plan: ServicePlan, su
   const networks = (flags?.has('network') === true ? config.network : []).map((one) =>
     one.includes('/') ? one : `${one}/${isIP(one) === 4 ? 32 : 128}`,
   );
+  const seconds = survey.roles.filter(isSecondLogin).map(({ name }) => name);
   if (networks.length > 0) {
     const hosts = survey.hosts.map(({ address }) => address);
-    const seconds = survey.roles.filter(isSecondLogin).map(({ name }) => name);
     return { ...sized, hba: withNetworks(spec.hba, plan.name, networks, hosts, seconds) };
   }
-  // Later, the rule is the administrator's to change.
-  if (plan.newRoles.length === 0) return sized;
-  const open = survey.databases.filter((one) => one.isOpen && !one.isUnfinished).map(({ name }) => name);
-  return { ...sized, hba: withClosedDatabases(spec.hba, plan.name, open) };
+  // An administrator who has removed all rules of a service has lifted its confinement.
+  const isLifted = plan.newRoles.length === 0 && !hasRules(spec.hba, plan.name);
+  if (isLifted || networksOfService(spec.hba, plan.name).length > 0) return sized;
+  const ofPrimary = survey.rules.filter(({ isInSpec }) => !isInSpec);
+  const partial = ofPrimary.find((rule) => new Set(concernsService(rule, plan.name)).size > 1);
+  if (partial !== undefined)
+    throw new PgcmError(
+      'refused',
+      `line ${partial.line} of ${survey.rulesFile} on the primary names only some roles of ${plan.name}, and the rules of the service would hide it. Move it to pgcm config`,
+    );
+  return { ...sized, hba: withConfinement(spec.hba, plan.name, ofPrimary, seconds) };
 }
 
 /**
@@ -123,16 +127,14 @@ function withService({ context }: DatabaseRun, spec: Spec, plan: ServicePlan, su
  */
 function admissionNotes(
   { name, newRoles }: ServicePlan,
-  { rules, hosts }: DatabaseSurvey,
+  { hba }: Spec,
+  { hosts }: DatabaseSurvey,
 ): readonly string[] {
-  // A new role is in no group.
-  const direct = rules.map((rule) => ({ ...rule, users: rule.users.filter((one) => !one.startsWith('+')) }));
+  const rules = hba.map(readRule);
   const isAdmitted = (address: string): boolean =>
-    newRoles.every((user) => {
-      const login = { user, database: name, address };
-      const first = direct.find((rule) => matches(rule, login, true) ?? acceptsPassword(rule));
-      return first !== undefined && acceptsPassword(first);
-    });
+    newRoles.every((user) =>
+      mayAdmit(rules, { user, database: name, address, usesTls: true }, acceptsBouncer, AS_NEW_ROLE),
+    );
   const addresses = [...new Set(hosts.map(({ address }) => address))];
   const refused = addresses.filter((address) => !isAdmitted(address));
   if (refused.length === 0) return [];

@@ -2,16 +2,13 @@ import { proxyRegistry } from '../../daemons/parts.js';
 import { isServed, type HostLogin } from '../../domain/cluster/host-logins.js';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { PgcmError } from '../../domain/errors.js';
-import type { Milliseconds } from '../../domain/time.js';
 import { PASSWORD_TYPES } from '../../setup/programs/bouncer-rules.js';
 import { externalEtcdSettings } from '../../setup/programs/external-etcd.js';
 import type { EtcdAccess } from '../../setup/programs/roster.js';
 import { commandToServe } from '../../setup/roles/left-out.js';
 import { allLogins, hostNameOf, isLoginOf } from '../../setup/roles/logins.js';
-import { proxyRounds } from '../../util/tasks/rounds.js';
-import { monotonic } from '../../util/time/clock.js';
-import { until } from '../../util/time/until.js';
 import type { Context, Opened } from '../operations/request.js';
+import { tellProxies } from '../rules/confirm.js';
 import type { DatabaseRun } from './cluster.js';
 
 /** Which hosts' PgBouncers get a change, and the wait for them. */
@@ -23,12 +20,6 @@ export interface BouncerHost {
   readonly proxy: string | undefined;
   readonly ignoresRules: boolean;
 }
-
-/** A switchover's pause delays the copy. */
-const COPY_LIMIT: Milliseconds = 45_000;
-
-/** For a proxy that cannot confirm: one round, and the reload of its PgBouncers. */
-const COPY_TIME: Milliseconds = proxyRounds.roles + 1_000;
 
 interface HostsRun extends Pick<Opened, 'etcd'> {
   readonly context: Context;
@@ -116,34 +107,23 @@ export function hostNotes(hosts: readonly BouncerHost[]): readonly string[] {
 }
 
 /**
- * Waits until the running proxies report that their PgBouncers have read this revision of the logins.
- * @param mustWait whether to wait for a whole round in any case, as for rules, which no proxy confirms
+ * Waits until the PgBouncers of the running proxies have the present roles and rules.
+ * @param revision of the logins, which is all that a proxy of release 0.7.0 confirms, and only if it has its own role
  * @throws PgcmError `timed-out`
  */
 export async function untilCopied(
   run: DatabaseRun,
   hosts: readonly BouncerHost[],
   revision: number,
-  mustWait: boolean,
+  hasOnlyRules = false,
 ): Promise<void> {
-  const { config, log, signal } = run.context;
-  const registry = proxyRegistry(run.etcd, config, log);
-  const running = hosts.filter(({ proxy }) => proxy !== undefined);
-  const earliest = monotonic() + (mustWait ? COPY_TIME : 0);
-  let late = running.filter(({ login }) => login.state === 'own');
-  const hasAll = async (): Promise<boolean> => {
-    const isCurrent = ({ loginsRevision = 0 }: ProxyState): boolean => loginsRevision >= revision;
-    const current = new Set((await registry.list(signal)).proxies.filter(isCurrent).map(({ id }) => id));
-    late = late.filter(({ proxy = '' }) => !current.has(proxy));
-    return late.length === 0 && monotonic() >= earliest;
-  };
-  if (await until(hasAll, { what: 'waiting for PgBouncer', every: 250, limit: COPY_LIMIT }, signal)) return;
+  const late = await tellProxies(run, ({ id, loginsRevision = 0 }, hadRound) => {
+    const confirms = hosts.some(({ proxy, login }) => proxy === id && login.state === 'own');
+    return confirms ? loginsRevision >= revision && (hadRound || !hasOnlyRules) : hadRound;
+  });
+  if (late.length === 0) return;
   throw new PgcmError(
     'timed-out',
-    `PostgreSQL has the change, but the PgBouncers of ${listed(late)} have not read it. They do so when they can. See: pgcm status`,
+    `PostgreSQL has the change, but the PgBouncers of these hosts have not read it. They do so when they can. ${late.join('; ')}. See: pgcm status`,
   );
 }
-
-/** Whether a running proxy has the shared login of an earlier release, and so cannot confirm a change. */
-export const hasSilentHost = (hosts: readonly BouncerHost[]): boolean =>
-  hosts.some(({ proxy, login }) => proxy !== undefined && login.state !== 'own');

@@ -4,7 +4,7 @@ import { places } from '../../setup/places.js';
 import { requester } from '../../util/requester.js';
 import { allClients } from '../inspect/all-clients.js';
 import { askMember, askPrimary, surveyPrimary, type DatabaseRun } from './cluster.js';
-import { bouncerHosts, hasSilentHost, hostNotes, untilCopied } from './hosts.js';
+import { bouncerHosts, hostNotes, untilCopied } from './hosts.js';
 import { announce, conclude } from './results.js';
 
 export async function retire(run: DatabaseRun, role: string): Promise<number> {
@@ -21,7 +21,7 @@ export async function retire(run: DatabaseRun, role: string): Promise<number> {
 
   await askPrimary(run, { kind: 'retire', role, by: requester() });
   try {
-    await untilCopied(run, hosts, (await surveyPrimary(run)).revision, isLive && hasSilentHost(hosts));
+    await untilCopied(run, hosts, (await surveyPrimary(run)).revision);
   } finally {
     await disconnect(run, role);
   }

@@ -15,7 +15,7 @@ import { until } from '../../util/time/until.js';
 import { requester } from '../../util/requester.js';
 import { requireOffered } from './add.js';
 import { askPrimary, changeSpec, specOf, surveyPrimary, type DatabaseRun } from './cluster.js';
-import { accessOf, bouncerHosts, hasSilentHost, hostNotes, untilCopied } from './hosts.js';
+import { accessOf, bouncerHosts, hostNotes, untilCopied } from './hosts.js';
 import { announce, conclude, type ServiceConnection } from './results.js';
 import { requireSameRules } from './same-rules.js';
 
@@ -67,7 +67,7 @@ export async function rotate(run: DatabaseRun, name: string): Promise<number> {
   );
   const after = await surveyPrimary(run);
   requireOffered(after, plan.from.isOffered ? [to] : []);
-  await untilCopied(run, hosts, after.revision, hasSilentHost(hosts));
+  await untilCopied(run, hosts, after.revision);
   return conclude(context, 'Done: the running PgBouncers have the change.');
 }
 

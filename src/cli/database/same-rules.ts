@@ -1,7 +1,7 @@
-import { acceptsPassword } from '../../adapters/pgbouncer/hba.js';
 import type { RotationPlan } from '../../adapters/postgres/databases/plans.js';
 import type { DatabaseSurvey, SurveyedRule } from '../../adapters/postgres/databases/survey.js';
 import { PgcmError } from '../../domain/errors.js';
+import { acceptsPassword, concernsRole } from '../../util/rules/evaluate.js';
 
 type Surveyed = Pick<DatabaseSurvey, 'rules' | 'rulesFile' | 'databases'>;
 
@@ -12,10 +12,9 @@ function tellsApart({ first, from, to }: RotationPlan, rule: SurveyedRule, surve
     acceptsPassword(other) && (other.type === 'local') === (rule.type === 'local');
   if (!survey.rules.slice(survey.rules.indexOf(rule)).some(takesPassword) && rule.method !== 'reject')
     return false;
-  const covers = (role: string): boolean =>
-    rule.users.some(
-      (one) => ['all', role, `+${role}`, `+${first.name}`].includes(one) || isPatternOf(one, role),
-    );
+  // The second login is a member of the first, and so of all its groups.
+  const facts = { isMember: (_role: string, group: string) => group === first.name, fits: fitsPattern };
+  const covers = (role: string): boolean => concernsRole(rule, role, facts) === true;
   const isPersonal =
     rule.databases.includes('sameuser') && survey.databases.some(({ name }) => name === first.name);
   return (
@@ -23,9 +22,9 @@ function tellsApart({ first, from, to }: RotationPlan, rule: SurveyedRule, surve
   );
 }
 
-function isPatternOf(entry: string, role: string): boolean {
+function fitsPattern(role: string, pattern: string): boolean {
   try {
-    return entry.startsWith('/') && new RegExp(entry.slice(1)).test(role);
+    return new RegExp(pattern.slice(1)).test(role);
   } catch {
     // PostgreSQL has another dialect.
     return false;

@@ -9,13 +9,14 @@ import { openedSpec } from '../../adapters/etcd/stores/operations/spec-seal.js';
 import { repositoryKeys } from '../../setup/certificates/repository-keys.js';
 import type { Command, CommandContext } from '../context.js';
 import { withEdited } from './editor.js';
-import { propose } from './propose.js';
+import { NOT_IN_EFFECT, propose } from './propose.js';
 import { requireMembers, requireWords, unlessRefused, withCluster, type Opened } from './request.js';
 import { assignment, withoutRule, withSetting } from './spec-edits.js';
 import { readSpecFile, specFile, type WholeSpec } from './spec-file.js';
 import { localTime } from '../../util/text/times.js';
 import { tuned, type HostSize } from '../../domain/operations/sizing.js';
 import { describeSize } from '../../adapters/postgres/settings/host-size.js';
+import { plainUpTo } from '../text/format.js';
 import { unforcedOptionsOf } from '../switchover/switchover-flags.js';
 import {
   keepingStatistics,
@@ -25,15 +26,11 @@ import {
 } from '../../domain/operations/query-statistics.js';
 import { isPoolName } from '../../domain/operations/spec-pools.js';
 import { withRestartFor } from '../../domain/operations/requests.js';
-import { formatDuration } from '../../domain/spans.js';
-import type { Milliseconds } from '../../domain/time.js';
-import { proxyRounds } from '../../util/tasks/rounds.js';
-import { sleep } from '../../util/time/deadline.js';
+import { withGeneralRules } from '../../adapters/postgres/databases/rules.js';
 import { bouncerHosts, requireRuleChecks } from '../database/hosts.js';
-import { refusesMore, unservedRules } from './unserved-rules.js';
-
-/** One round of each proxy, and the reload of its PgBouncers. */
-const COPY_TIME: Milliseconds = proxyRounds.roles + 1_000;
+import { arranged, type RuleOrder } from '../rules/arrange.js';
+import { checkRules, confirmRules } from '../rules/change.js';
+import { refusesMore } from '../rules/unserved.js';
 
 interface Given extends Opened {
   readonly context: CommandContext<'config'>;
@@ -79,14 +76,13 @@ async function store(
   names: readonly string[] = [],
   asks = false,
 ): Promise<number> {
-  const { config, flags: typed, stdout, stderr, signal } = given.context;
+  const { config, flags: typed, stdout, stderr } = given.context;
   const hasNewRules = !isDeepStrictEqual(spec.hba, given.spec.hba);
   // A setup by hand has no keys, and its PgBouncers are the administrator's own.
   if (hasNewRules && refusesMore(given.spec.hba, spec.hba) && (await repositoryKeys()).length > 0)
     requireRuleChecks(await bouncerHosts(given), 'a rule that refuses clients');
-  if (hasNewRules)
-    for (const warning of unservedRules(spec.hba, given.known.members))
-      stderr.write(`Warning: ${warning}.\n`);
+  const isRollback = what.startsWith('rollback');
+  if (hasNewRules) checkRules(given, { before: given.spec.hba, after: spec.hba }, config.force || isRollback);
   const strict = Object.entries(spec.pools ?? {}).some(
     ([name, value]) => value === 'statement' && given.spec.pools?.[name] !== value,
   );
@@ -98,7 +94,7 @@ async function store(
     asks: asks || (strict && !hasConsent(given.context)),
     isForced: config.force,
     // A database that was dropped meanwhile must not block the way back.
-    allowsAnyName: what.startsWith('rollback'),
+    allowsAnyName: isRollback,
     switchoverOptions: unforcedOptionsOf(config, typed),
     restartsFor: config.restart
       ? withRestartFor(
@@ -107,14 +103,20 @@ async function store(
         )
       : 'none',
   });
-  if (hasNewRules && status === 0 && !config['dry-run']) {
-    // Otherwise a client that the new rules reject could still log in after this command has succeeded.
-    (config.json ? stderr : stdout).write(
-      `Waiting ${formatDuration(COPY_TIME)}, in which each PgBouncer copies the rules.\n`,
-    );
-    await sleep(COPY_TIME, signal);
-  }
-  return status;
+  // A second run confirms the rules that the first could not.
+  if (!(hasNewRules || names.includes('hba')) || status !== 0 || config['dry-run']) return status;
+  const say = (line: string): void => (config.json ? stderr : stdout).write(`${plainUpTo(2_000, line)}\n`);
+  return (await confirmRules(given, say)) ? 0 : NOT_IN_EFFECT;
+}
+
+/** Puts changed rules where they work, and says what that has taken. */
+function withArrangedRules({ spec: { hba }, context }: Given, spec: Spec, order: RuleOrder): Spec {
+  if (isDeepStrictEqual(spec.hba, hba)) return spec;
+  const { rules, notes } = arranged(hba, spec.hba, order);
+  for (const note of notes)
+    context.stderr.write(`Note: ${note}.
+`);
+  return { ...spec, hba: rules };
 }
 
 /** In a configuration file, this option would confirm every future change. */
@@ -156,7 +158,7 @@ function set(given: Given): Promise<number> {
   }, given.spec);
   // A value may contain a password, and the summary goes into the log.
   const names = pairs.map(([name]) => name);
-  return store(given, spec, `set ${names.join(' ')}`, names);
+  return store(given, withArrangedRules(given, spec, 'added'), `set ${[...new Set(names)].join(' ')}`, names);
 }
 
 function unset(given: Given): Promise<number> {
@@ -166,19 +168,22 @@ function unset(given: Given): Promise<number> {
   const spec = pairs.reduce(
     (one, [name, value]) =>
       name === 'hba' && value !== undefined
-        ? withoutRule(one, value)
+        ? withoutRule(one, value, given.spec)
         : withSetting(one, context.config.member, name, undefined),
     given.spec,
   );
   const names = pairs.map(([name]) => name);
-  return store(given, spec, `unset ${names.join(' ')}`, names);
+  const hba = names.includes('hba') ? withGeneralRules(spec.hba) : spec.hba;
+  return store(given, { ...spec, hba }, `unset ${[...new Set(names)].join(' ')}`, names);
 }
 
 function edit(given: Given): Promise<number> {
   const { words, context } = given;
   requireWords(words, [0, 1], 'pgcm config edit [FILE]');
-  const use = async (file: string): Promise<number> =>
-    replace(given, await readSpecFile(file, given.spec, context.signal), 'edit');
+  const use = async (file: string): Promise<number> => {
+    const arrange = (spec: Spec): Spec => withArrangedRules(given, spec, 'ordered');
+    return replace(given, await readSpecFile(file, given.spec, context.signal, arrange), 'edit');
+  };
   return words[0] === undefined ? withEdited(textOf(given), context.stderr, use) : use(words[0]);
 }
 

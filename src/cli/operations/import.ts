@@ -7,6 +7,7 @@ import { readAccess } from '../../operations/import/source/access.js';
 import type { Command, CommandContext } from '../context.js';
 import { request, requireOperator, unlessRefused, withCluster, type Opened, type Wish } from './request.js';
 import type { ImportAction } from '../../domain/operations/requests.js';
+import { admitAppToImport } from '../rules/imported.js';
 import { unforcedOptionsOf } from '../switchover/switchover-flags.js';
 
 const USAGE = 'usage: pgcm import check|copy URI [DATABASE...], or: pgcm import switch|back|finish|detach';
@@ -45,6 +46,10 @@ async function act(context: CommandContext<'import'>, opened: Opened, action: Im
   };
   if (wish.wantsScript && action !== 'check')
     throw new PgcmError('usage', '--sql is only for pgcm import check');
+  const isReal = !config['dry-run'];
+  // The command that has begun the copy may not have seen its end.
+  const admitted = action === 'switch' && isReal ? await admitAppToImport(context, opened, false) : 0;
+  if (admitted !== 0) return admitted;
   if (uri === undefined) return request(context, opened, wish);
   await requireOperator(config);
   const warn = (text: string): void => stderr.write(`Note: ${text}.\n`);
@@ -59,6 +64,8 @@ async function act(context: CommandContext<'import'>, opened: Opened, action: Im
   });
   // The operation may have been refused before the primary saw it.
   await forgetAccess(opened.etcd, signal);
+  const hasApp = access.hashes.some(([role]) => role === 'app');
+  if (action === 'copy' && isReal && status === 0) return admitAppToImport(context, opened, hasApp);
   if (printsScript) {
     const { operations = [] } = await opened.coordination.read(signal);
     for (const one of operations)

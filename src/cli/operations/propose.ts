@@ -3,7 +3,6 @@ import { describeChanges } from '../../domain/operations/spec-changes.js';
 import { mistakesIn } from '../../domain/operations/spec-rules.js';
 import { newSecrets } from '../../domain/operations/spec-secrets.js';
 import { EMPTY_SPEC, MEMBER_DEFAULTS, type Spec } from '../../domain/operations/spec.js';
-import { clusterSpec, MAX_SPEC_BYTES } from '../../adapters/etcd/stores/operations/operation-records.js';
 import { openedSpec, sealedProposal } from '../../adapters/etcd/stores/operations/spec-seal.js';
 import { repositoryKeys } from '../../setup/certificates/repository-keys.js';
 import { isDeepStrictEqual } from 'node:util';
@@ -21,10 +20,11 @@ import {
   type PoolChange,
 } from './pool-change.js';
 import { modeNotes } from '../pool-mode/modes.js';
+import { requireRoom } from '../rules/change.js';
 import { poolSources } from './pool-sources.js';
 
 /** As for an operation that has stopped half-way. */
-const NOT_IN_EFFECT = 5;
+export const NOT_IN_EFFECT = 5;
 
 interface Proposal extends Omit<SpecChange, 'proposal'>, Pick<PoolChange, 'allowsAnyName'> {
   readonly spec: Spec;
@@ -59,10 +59,7 @@ export async function propose(
   );
   if (mistakes.length > 0) throw new UsageError([...new Set(mistakes)]);
   const sealed = await sealedProposal(opened.etcd, { proposal, stored }, keys, context.signal);
-  // The stored spec also holds the last working settings.
-  if (Buffer.byteLength(clusterSpec.serialise({ ...sealed, working: undefined })) > MAX_SPEC_BYTES / 2.5) {
-    throw new UsageError([`the settings and rules must fit into ${MAX_SPEC_BYTES / 2_500} kB`]);
-  }
+  await requireRoom({ ...opened, context }, sealed);
   const changes = describeChanges(before, proposal);
   const output = context.config.json ? context.stderr : context.stdout;
   output.write(

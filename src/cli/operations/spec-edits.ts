@@ -9,6 +9,8 @@ import { MAX_PRIORITY, memberIn, withMember, without, type Spec } from '../../do
 import { allowingToDiffer, type SortOrder } from '../../domain/checks/sort-order.js';
 import { CLUSTER_OPTIONS, ownNameFor, settingLike } from '../../domain/operations/setting-names.js';
 import { didYouMean } from '../../domain/suggest.js';
+import { readRule } from '../../util/rules/parse.js';
+import { twinOf, withHashedMethod } from '../rules/arrange.js';
 import { formatDuration } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
 
@@ -103,13 +105,21 @@ function notASetting(name: string): string {
   return `${name} is an option of each host. Set it in /etc/pgcm/config.toml, and restart pgcm there`;
 }
 
-const isLike =
-  (rule: string) =>
-  (other: string): boolean =>
-    rule.split(/\s+/).join(' ') === other.split(/\s+/).join(' ');
+const plain = (rule: string): string => rule.split(/\s+/).join(' ');
 
-export function withoutRule(spec: Spec, rule: string): Spec {
-  if (spec.hba.some(isLike(rule))) return { ...spec, hba: spec.hba.filter((other) => !isLike(rule)(other)) };
+function isLike(rule: string): (other: string) => boolean {
+  const forms = [rule, withHashedMethod(rule)].map(plain);
+  return (other) => forms.includes(plain(other));
+}
+
+/**
+ * Also removes the refusal of IPv6 that pgcm has added for this rule.
+ * @param stored has the rules that an earlier argument has removed
+ */
+export function withoutRule(spec: Spec, rule: string, stored = spec): Spec {
+  const gone = [rule, twinOf(readRule(rule))?.text ?? rule].map(isLike);
+  if (stored.hba.some(isLike(rule)))
+    return { ...spec, hba: spec.hba.filter((other) => !gone.some((isGone) => isGone(other))) };
   throw wrong(`pgcm has no rule ${quote(rule, 200)}. To see its rules, run: pgcm config list`);
 }
 

@@ -39,8 +39,16 @@ export interface WholeSpec {
   readonly doubt: string | undefined;
 }
 
-/** @throws PgcmError `usage` */
-export async function readSpecFile(file: string, now: Spec, signal: AbortSignal): Promise<WholeSpec> {
+/**
+ * @param complete adds what pgcm derives from the file's content
+ * @throws PgcmError `usage`
+ */
+export async function readSpecFile(
+  file: string,
+  now: Spec,
+  signal: AbortSignal,
+  complete = (spec: Spec): Spec => spec,
+): Promise<WholeSpec> {
   const { [SECTION]: section = {}, ...table } = (await readTomlFile(file, signal)).table;
   const origin = originShape.safeParse(section).data;
   if (origin === undefined)
@@ -53,7 +61,7 @@ export async function readSpecFile(file: string, now: Spec, signal: AbortSignal)
       'usage',
       `${file} is empty, so nothing is changed. To remove all settings, run: pgcm config rollback 0`,
     );
-  const given = specFrom(table, now);
+  const given = complete(specFrom(table, now));
   const missesPools =
     origin.revision !== undefined && origin.checksum === undefined && origin['knows-pools'] !== true;
   const spec = missesPools && now.pools ? { ...given, pools: { ...now.pools, ...given.pools } } : given;

@@ -16,7 +16,8 @@ import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { consoleUsersOf } from './console-users.js';
 import type { ProxyParts } from './daemon.js';
-import { copyRules } from './rules.js';
+import { RuleCopy } from './rules.js';
+import type { ClientListOptions } from '../../proxy/pools/client-list.js';
 
 const POOLS_LIMIT: Milliseconds = 200;
 
@@ -25,6 +26,7 @@ export interface ClientSources {
   readonly probe: Pick<PostgresRouteProbe, 'borrow'> | undefined;
   /** All PgBouncers of this host. */
   readonly bouncers: readonly Pick<Bouncer, 'pools'>[];
+  readonly changes?: ClientListOptions['changes'];
 }
 
 /**
@@ -33,7 +35,7 @@ export interface ClientSources {
  */
 export function clientList(
   config: ConfigOf<'proxy'>,
-  { tls, probe, bouncers }: ClientSources,
+  { tls, probe, bouncers, changes }: ClientSources,
 ): ProxyParts['clients'] {
   const { 'pgbouncer-users-file': file, 'probe-user': user } = config;
   const hasRules = config['pgbouncer-hba-file'] !== '';
@@ -49,9 +51,11 @@ export function clientList(
         own.step(signal, (connection) => connection.query(sql)),
     };
   };
+  const [rules, admin] = [new RuleCopy(config), config['pgbouncer-user']];
   return {
     file,
-    admin: { name: config['pgbouncer-user'], secret: config['pgbouncer-password'] },
+    changes,
+    admin: { name: admin, secret: config['pgbouncer-password'] },
     ask: (primary, signal) => askClients(sessionAt(primary, signal), user),
     logOut() {
       round?.login.close();
@@ -59,7 +63,8 @@ export function clientList(
     },
     consoleUsers: (signal) => consoleUsersOf(config, signal),
     copyRules: hasRules
-      ? (primary, signal) => copyRules(config, sessionAt(primary, signal), signal)
+      ? (primary, roles, signal) =>
+          rules.update(primary, sessionAt(primary, signal), { admin, roles }, signal)
       : undefined,
   };
 }

@@ -76,7 +76,7 @@ export interface ProxyParts {
   readonly outputs: readonly Output[];
   /** If set, the proxy writes the list of users for PgBouncer (auth_file). */
   readonly clients?:
-    | Pick<ClientListOptions, 'file' | 'admin' | 'ask' | 'copyRules' | 'logOut' | 'consoleUsers'>
+    | Pick<ClientListOptions, 'file' | 'admin' | 'ask' | 'copyRules' | 'changes' | 'logOut' | 'consoleUsers'>
     | undefined;
   readonly logins?: LoginSource | undefined;
   readonly probe: RouteProbe | undefined;
@@ -406,6 +406,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     loads,
     awaitsRoles: clients?.awaitsRoles,
     loginsRevision: clients?.revision,
+    clientCopy: clients?.copy,
     shutOut: clients?.shutOut,
     pooledTools: pooled?.tools,
     pooledDatabases: pooled?.databases,

@@ -19,6 +19,7 @@ import { Vitals } from '../../util/tasks/vitals.js';
 import { SocketCutter } from '../../util/net/socket-cutter.js';
 import type { Command } from '../../cli/context.js';
 import { clientAnswers } from './client-answers.js';
+import { followClientChanges } from '../../adapters/etcd/stores/cluster/client-changes.js';
 import { certificates, isOwnEtcd, followOptions, openEtcd, postgresTls, runDaemon } from '../parts.js';
 import { clientList, loginSource } from './clients.js';
 import { detourFeed } from './detours.js';
@@ -124,6 +125,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
       tls: toPostgres,
       probe,
       bouncers: [...writing, ...(endpoints.readOnly ? [endpoints.readOnly.bouncer] : [])],
+      changes: (onChange, on) => followClientChanges(etcd, { ...followOptions(config), log }, onChange, on),
     }),
     logins: probe && loginSource(config, toPostgres, probe),
     routeProbe: (timeout) => routeProbe(config, toPostgres, timeout),

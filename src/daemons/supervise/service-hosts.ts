@@ -37,6 +37,8 @@ export function serviceHostKeeper({
   log,
 }: ServiceHostParts): (session: Session, logins: HostLogins, signal: AbortSignal) => Promise<void> {
   let last = { proposal: '', at: 0 };
+  /** The rules and addresses that were last found to agree. With hundreds of services, the comparison is no idle work. */
+  let agreed: unknown;
   return async (session, logins, signal) => {
     const present = rulesIn((await rulesFileOf(session)).text);
     if (limitedServices(present).length === 0) return;
@@ -52,7 +54,12 @@ export function serviceHostKeeper({
     }
     // A session of the shared login does not tell whose it is.
     const areAll = logins.isSharedClosed;
-    if (isDeepStrictEqual(withClusterHosts(present, addresses, areAll), present)) return;
+    const state = [present, addresses.toSorted(), areAll];
+    if (isDeepStrictEqual(state, agreed)) return;
+    if (isDeepStrictEqual(withClusterHosts(present, addresses, areAll), present)) {
+      agreed = state;
+      return;
+    }
 
     const { spec, operations = [], maintenance } = await coordinationStore(etcd, config, log).read(signal);
     if (spec === undefined || maintenance || operations.some(({ outcome, at }) => !outcome && !at)) return;

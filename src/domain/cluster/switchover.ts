@@ -1,4 +1,4 @@
-import type { ShutOut } from '../routing/client-names.js';
+import type { ClientCopy, ShutOut } from '../routing/client-names.js';
 import type { EndpointState, ProxyBackends } from '../routing/endpoints.js';
 import type { BouncerInspection } from '../checks/inspection.js';
 import type { RelayState } from '../relay/lanes.js';
@@ -145,6 +145,8 @@ export interface ProxyState {
   readonly awaitsRoles?: boolean | undefined;
   /** The last change of a password by `pgcm database` that all its PgBouncers have read. */
   readonly loginsRevision?: number | undefined;
+  /** Missing in release 0.7.0. */
+  readonly clientCopy?: ClientCopy | undefined;
   /** The roles and databases that clients cannot use through PgBouncer, because of their names. */
   readonly shutOut?: readonly ShutOut[] | undefined;
   /** The public addresses on which an endpoint listens. */

@@ -24,6 +24,23 @@ export interface ClientRole {
   readonly secret: string;
 }
 
+/** How far a proxy has got with copying the roles and rules to its PgBouncers. */
+export interface ClientCopy {
+  /** `told`: it hears of each change, and confirms it. `rounds`: it only copies regularly. `none`: it copies nothing. */
+  readonly mode: 'told' | 'rounds' | 'none';
+  /** The last announced change that all its PgBouncers have loaded. */
+  readonly change?: string | undefined;
+  /** Why they may be outdated. */
+  readonly error?: string | undefined;
+}
+
+/** Reads PgBouncer's auth_file. */
+export const usersIn = (file: string): readonly ClientRole[] =>
+  [...file.matchAll(/^"((?:[^"]|"")*)"[ \t]+"((?:[^"]|"")*)"/gm)].map(([, name = '', secret = '']) => ({
+    name: name.replaceAll('""', '"'),
+    secret: secret.replaceAll('""', '"'),
+  }));
+
 /** The name of PgBouncer's admin console. In pgcm's template, it is also the name of the console's only user. */
 export const CONSOLE = 'pgbouncer';
 

@@ -1,6 +1,15 @@
+import { randomUUID } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
+import { isDeepStrictEqual } from 'node:util';
 import type { Address } from '../../domain/address.js';
 import type { Bouncer } from '../../domain/routing/bouncer.js';
-import { whyNotListed, type ClientRole, type ShutOut } from '../../domain/routing/client-names.js';
+import {
+  usersIn,
+  whyNotListed,
+  type ClientCopy,
+  type ClientRole,
+  type ShutOut,
+} from '../../domain/routing/client-names.js';
 import { REVISION_ROW } from '../../domain/cluster/services.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
@@ -14,8 +23,14 @@ import { endRefusedWaits } from '../holding/refused-logins.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
 import { onBeat } from '../../util/time/beat.js';
 import { monotonic } from '../../util/time/clock.js';
-import { hasCode } from '../../domain/errors.js';
+import { describeError, hasCode } from '../../domain/errors.js';
 import type { WaitingClients } from '../../util/tasks/waiting-clients.js';
+
+export interface CopiedRules {
+  readonly isWritten: boolean;
+  /** Why the rules may be outdated. The file still admits only the given roles. */
+  readonly error?: Error | undefined;
+}
 
 export interface ClientListOptions {
   /** auth_file of PgBouncer. */
@@ -33,8 +48,10 @@ export interface ClientListOptions {
   readonly consoleUsers?: ((signal: AbortSignal) => Promise<readonly string[]>) | undefined;
   /** Copies the rules of the primary's pg_hba.conf to PgBouncer's auth_hba_file, if it has one. */
   readonly copyRules?:
-    | ((primary: Address, signal: AbortSignal) => Promise<'written' | 'unchanged'>)
+    | ((primary: Address, roles: readonly ClientRole[], signal: AbortSignal) => Promise<CopiedRules>)
     | undefined;
+  /** Follows the commands' announcements of new roles or rules. Each begins a round, which then confirms it. */
+  readonly changes?: ((onChange: (change: string) => void, signal: AbortSignal) => Promise<void>) | undefined;
   /** Called after each round, so that `ask` and `copyRules` can share a login. */
   readonly logOut?: () => void;
   /** Reapplies the settings that pgcm made with SET on PgBouncer's admin console. Each RELOAD resets those settings. */
@@ -47,8 +64,11 @@ export interface ClientListOptions {
   readonly log: Log;
 }
 
-/** A warning is logged after this many failures in a row. */
+/** A warning is logged, and the host counts as outdated, after this many failures in a row. */
 const FAILURES_BEFORE_WARNING = 4;
+
+/** While a command waits, the host counts as outdated sooner. */
+const FAILURES_WHILE_AWAITED = 2;
 
 const MOST_SHUT_OUT = 10;
 
@@ -69,6 +89,7 @@ export class ClientList implements Service {
   readonly awaitsRoles = new Latest(true);
   /** The last change of `pgcm database` that all PgBouncers have read. */
   readonly revision = new Latest<number | undefined>(undefined);
+  readonly copy = new Latest<ClientCopy>({ mode: 'rounds' });
   readonly #options: ClientListOptions;
   /**
    * The PgBouncers that have not read the current file. The proxy sends RELOAD to PgBouncer at startup, so this set
@@ -78,6 +99,13 @@ export class ClientList implements Service {
   /** The roles that have lost a password since this process started, the oldest first. */
   readonly #changed = new Set<string>();
   #secrets: ReadonlyMap<string, string> = new Map();
+  /** The roles that the rules in a PgBouncer may admit. Undefined until the first round has read them from the file. */
+  #admissible: ReadonlySet<string> | undefined;
+  /** The password of the roles that are about to leave the file. Nobody knows it. */
+  readonly #unknownSecret = randomUUID();
+  /** The last announced change. */
+  #announced: string | undefined;
+  #failures = 0;
   /** Since when the primary owes an answer. A timeout does not end that. */
   #waitingSince: Milliseconds | undefined;
 
@@ -91,7 +119,7 @@ export class ClientList implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { interval = proxyRounds.roles, primary, route, waitingClients, log } = this.#options;
+    const { interval = proxyRounds.roles, primary, route, changes, waitingClients, log } = this.#options;
     const wake = new WakeUp();
     // Only for the first route. A later one has the same roles, and a login would compete with the waiting clients.
     if (primary() === undefined) route?.onNext(() => wake.now());
@@ -101,32 +129,87 @@ export class ClientList implements Service {
     };
     // A few failures are normal during a switchover, so do not warn at the first one.
     const schedule = { interval: onBeat(interval), onError, reportFrom: FAILURES_BEFORE_WARNING };
-    await periodically({ ...schedule, waitingClients, wake, first: 'at once' }, signal, () =>
-      this.#update(signal).finally(this.#options.logOut),
-    );
+    const onChange = (change: string): void => {
+      if (change === this.#announced) return;
+      this.#announced = change;
+      this.#report({ mode: 'told' });
+      wake.now();
+    };
+    await Promise.all([
+      changes?.(onChange, signal),
+      periodically({ ...schedule, waitingClients, wake, first: 'at once' }, signal, () =>
+        this.#round(signal),
+      ),
+    ]);
   }
 
-  async #update(signal: AbortSignal): Promise<void> {
-    const { file, admin, bouncers, primary, copyRules } = this.#options;
-    const address = primary();
+  #report(news: Partial<ClientCopy>): void {
+    const next = { ...this.copy.value, ...news };
+    if (!isDeepStrictEqual(next, this.copy.value)) this.copy.set(next);
+  }
+
+  async #round(signal: AbortSignal): Promise<void> {
+    const { primary, isPaused, logOut } = this.#options;
+    // Only a round that begins after an announcement is sure to find its change.
+    const [address, change] = [primary(), this.#announced];
     if (address === undefined) return;
+    try {
+      await this.#update(address, signal);
+      this.#failures = 0;
+      if (this.#outdated.size === 0) this.#report({ change, error: undefined });
+    } catch (error) {
+      // Other findings report a primary that is moving or lost.
+      this.#failures = isPaused?.() === true ? 0 : this.#failures + 1;
+      const isAwaited = this.copy.value.change !== undefined && this.copy.value.change !== change;
+      if (this.#failures >= (isAwaited ? FAILURES_WHILE_AWAITED : FAILURES_BEFORE_WARNING))
+        this.#report({ error: describeError(error) });
+      throw error;
+    } finally {
+      logOut?.();
+    }
+  }
+
+  async #update(address: Address, signal: AbortSignal): Promise<void> {
+    const { file, admin, bouncers, copyRules } = this.#options;
     const found = await this.#admitted(address, signal);
     const roles = found.filter(({ name }) => name !== REVISION_ROW);
-    const text = fileOf([admin, ...roles]);
-    // An error in pg_hba.conf must not keep new passwords from PgBouncer.
-    const writes = await Promise.allSettled([
-      writeConfigFile(file, text, signal),
-      copyRules?.(address, signal),
-    ]);
-    if (writes.some((write) => write.status === 'fulfilled' && write.value === 'written'))
+    const leaving = await this.#leaving(roles);
+    const outdate = (): void => {
       for (const bouncer of bouncers) this.#outdated.add(bouncer);
+    };
+    if ((await writeConfigFile(file, fileOf([admin, ...roles, ...leaving]), signal)) === 'written') outdate();
+    // An error in pg_hba.conf must not keep new passwords from PgBouncer.
+    const [rules] = await Promise.allSettled([copyRules?.(address, roles, signal)]);
+    if (rules.status === 'fulfilled' && rules.value?.isWritten === true) outdate();
     this.#noteChanges(roles);
     // A PgBouncer that is down must not keep the new passwords from the others.
     const results = await Promise.allSettled(bouncers.map((bouncer) => this.#serve(bouncer, signal)));
-    if (this.awaitsRoles.value && writes[0].status === 'fulfilled') this.awaitsRoles.set(false);
-    for (const result of [...writes, ...results]) if (result.status === 'rejected') throw result.reason;
+    if (this.awaitsRoles.value) this.awaitsRoles.set(false);
+    if (leaving.length > 0 && rules.status === 'fulfilled' && this.#outdated.size === 0) {
+      await writeConfigFile(file, fileOf([admin, ...roles]), signal);
+      this.#admissible = new Set(roles.map(({ name }) => name));
+    }
+    if (rules.status === 'rejected') throw rules.reason;
+    if (rules.value?.error !== undefined) throw rules.value.error;
+    for (const result of results) if (result.status === 'rejected') throw result.reason;
     const revision = Number(found.find(({ name }) => name === REVISION_ROW)?.secret) || undefined;
     if (this.#outdated.size === 0 && revision !== this.revision.value) this.revision.set(revision);
+  }
+
+  /**
+   * PgBouncer reads its list of users by itself, but its rules only at a RELOAD, which a pause delays. Before 1.26.2, it
+   * accepts an empty password for a role that has left the list. So such a role stays there until no rule admits it.
+   */
+  async #leaving(roles: readonly ClientRole[]): Promise<readonly ClientRole[]> {
+    const { file, admin, copyRules } = this.#options;
+    if (copyRules === undefined) return [];
+    const present = new Set(roles.map(({ name }) => name));
+    const before =
+      this.#admissible ??
+      new Set(usersIn(await readFile(file, 'utf8').catch(() => '')).map(({ name }) => name));
+    this.#admissible = before.union(present);
+    const names = [...before.difference(present)].filter((name) => name !== admin.name);
+    return names.map((name) => ({ name, secret: this.#unknownSecret }));
   }
 
   async #admitted(primary: Address, signal: AbortSignal): Promise<readonly ClientRole[]> {

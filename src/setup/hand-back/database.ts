@@ -79,7 +79,7 @@ export async function dropOwnRoles({ system, secrets, note }: Tidying): Promise<
       note(`${what} stays: ${describeError(error)}`);
     }
   };
-  const functions = `pgcm.served_clients(), pgcm.clients(), pgcm.client_rules(), pgcm.timeline_history(), ${STATISTICS_FUNCTION}`;
+  const functions = `pgcm.served_clients(), pgcm.clients(), pgcm.client_rules(), pgcm.access_rules(), pgcm.timeline_history(), ${STATISTICS_FUNCTION}`;
   await drop('The schema pgcm', `DROP FUNCTION IF EXISTS ${functions}; DROP SCHEMA IF EXISTS pgcm`);
   // Earlier releases did not note whether a server that they took over already had the role `replicator`.
   const isOwn = secrets.takeover !== undefined || secrets.place.dataDirectory.endsWith('/pgcm');

@@ -19,6 +19,7 @@ import { renewOutdatedPasswords } from './kit-passwords.js';
 import { places } from '../places.js';
 import { createDatabase, createRoles, startSupervise, waitForPrimary } from '../programs/postgres.js';
 import { editAsPostgres } from '../programs/postgres-files.js';
+import { withConfinedApp } from '../programs/confined-app.js';
 import { withRequiredTls } from '../programs/required-tls.js';
 import { inheritAccess, isFromBackup } from './restored.js';
 import { requireOwnKeys } from '../join/shared-etcd.js';
@@ -145,7 +146,9 @@ export async function initSteps(
           // Data from a takeover or a backup keeps its rules, and so does a cluster that has run already.
           const isOwn = secrets.takeover === undefined && !(await isFromBackup(system));
           if (isOwn && secrets.place.configFile === '' && !(await system.exists(places.hostId)))
-            await editAsPostgres(system, `${dataDirectory}/pg_hba.conf`, withRequiredTls);
+            await editAsPostgres(system, `${dataDirectory}/pg_hba.conf`, (text, newline) =>
+              withRequiredTls(withConfinedApp(text, newline), newline),
+            );
         }),
     },
     {

@@ -5,14 +5,13 @@ import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { withListenAddr } from './listen.js';
 import { EtcdProxyRegistry } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
 import { PgBouncer } from '../../adapters/pgbouncer/console.js';
-import { bouncerRules } from '../../adapters/pgbouncer/hba.js';
 import { servesNobody } from '../../adapters/pgbouncer/ini.js';
 import { editable } from '../../util/files/editable-text.js';
 import { removeFile } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { packageFile } from '../../util/files/package-root.js';
 import { withBouncerAccess } from './bouncer-access.js';
-import { admissionIn } from './bouncer-rules.js';
+import { admissionIn, firstBouncerRules } from './bouncer-rules.js';
 import { newPassword, readSecrets, type Place } from '../certificates/cluster-secrets.js';
 import { withText } from '../../config/toml-text.js';
 import { editConfig } from './config-edit.js';
@@ -116,7 +115,7 @@ async function writeTemplate(system: System, usual: string, signal: AbortSignal)
       !(await system.isActive('pgcm-proxy')) &&
       (secrets === undefined || (await offersRules(system, secrets.place, signal))));
   if (!checksRules) return system.create(path, fresh, file);
-  await system.create(places.bouncerRules, bouncerRules([], { aliases: new Map(), interfaces: [] }), file);
+  await system.create(places.bouncerRules, await firstBouncerRules(system), file);
   await editConfig(system, (config) => withText(config, 'pgbouncer-hba-file', places.bouncerRules));
   await system.create(path, withClientRules(fresh), file);
   await editTemplate(system, withClientRules);

@@ -6,7 +6,7 @@ import { withList, withText } from '../../config/toml-text.js';
 import { hostIn } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import { linesOf, settingsOf, withSettings } from '../../adapters/pgbouncer/endpoints/derive.js';
-import { bouncerRules } from '../../adapters/pgbouncer/hba.js';
+import { firstBouncerRules } from './bouncer-rules.js';
 import { listenAddrOf, singleAddresses } from '../../adapters/pgbouncer/listen-addr.js';
 import { places, ports } from '../places.js';
 import { insist } from '../steps.js';
@@ -112,11 +112,7 @@ const logOf = (unit: string): string => `To see why, run on ${hostname()}: journ
 async function writeFiles(system: System, { listen, needsRules }: ListenWish): Promise<boolean> {
   const template = await readSiteFile(places.bouncerTemplate);
   if (needsRules === true)
-    await system.create(
-      places.bouncerRules,
-      bouncerRules([], { aliases: new Map(), interfaces: [] }),
-      template.access,
-    );
+    await system.create(places.bouncerRules, await firstBouncerRules(system), template.access);
   const file = needsRules === true ? places.bouncerRules : undefined;
   const isNewConfig = await editConfig(system, (config) =>
     withListen(needsRules === undefined ? config : withText(config, 'pgbouncer-hba-file', file), listen),

@@ -1,4 +1,4 @@
-import type { SiteRule } from '../../adapters/pgbouncer/hba.js';
+import type { SiteRules } from '../../util/rules/site-rules.js';
 
 /**
  * `pgcm create` writes rules that admit clients without TLS, because a setup by hand may have no certificate. Hosts from
@@ -6,7 +6,7 @@ import type { SiteRule } from '../../adapters/pgbouncer/hba.js';
  */
 
 const OPEN_REPLICATION = /^host {3}(replication {2}"replicator" {2}all {2}scram-sha-256)$/;
-const OPEN_CLIENTS = 'host   all          all                        all  scram-sha-256';
+export const OPEN_CLIENTS = 'host   all          all                        all  scram-sha-256';
 
 /** The last line keeps any later rule, which the open one has hidden so far, from admitting a client without TLS. */
 const CLOSED_CLIENTS = [
@@ -31,11 +31,8 @@ export function withRequiredTls(hba: string, newline: string): string {
 }
 
 /** What the rules mean for remote clients after `withRequiredTls`. @param open the result of `openLines` */
-export function rulesWithRequiredTls(
-  rules: readonly SiteRule[],
-  open: readonly number[],
-): readonly SiteRule[] {
-  return rules.flatMap((rule) =>
+export function rulesWithRequiredTls(site: SiteRules, open: readonly number[]): SiteRules {
+  const rules = site.rules.flatMap((rule) =>
     open.includes(rule.line ?? 0)
       ? [
           { ...rule, type: 'hostssl' },
@@ -43,4 +40,5 @@ export function rulesWithRequiredTls(
         ]
       : [rule],
   );
+  return { ...site, rules };
 }

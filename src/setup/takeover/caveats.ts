@@ -1,19 +1,22 @@
 import { dirname, resolve } from 'node:path';
 import { oneLine } from '../../domain/one-line.js';
 import { singleNetwork } from '../../domain/address.js';
+import { ownInterfaces } from '../../adapters/pgbouncer/hba.js';
 import {
+  acceptsBouncer,
   acceptsPassword,
+  concernsRole,
+  deciders,
+  isIndirect,
   networksOf,
-  ownInterfaces,
-  parseSiteRules,
-  type SiteRule,
-} from '../../adapters/pgbouncer/hba.js';
-import { contains } from '../../util/net/networks.js';
+} from '../../util/rules/evaluate.js';
+import { nameOf } from '../../util/rules/parse.js';
+import { factsOf, type SiteRules } from '../../util/rules/site-rules.js';
 import type { Host } from '../host.js';
 import { places } from '../places.js';
 import { psqlCommand, sql } from '../programs/postgres.js';
 import { shellWord, type System } from '../system.js';
-import { SITE_RULES } from '../../adapters/postgres/roles/rules-function.js';
+import { askSiteRules } from '../../adapters/postgres/roles/site-rules.js';
 import { privilegedNotes } from '../roles/left-out.js';
 import { itemsOf, type Existing } from './inspect.js';
 import { shutOutNames } from './reserved-names.js';
@@ -25,7 +28,7 @@ type Caveats = readonly (string | false)[];
 
 /** Says what will not work after the takeover, and what to do about it. Returns '' if there is nothing to say. */
 export async function describeCaveats(system: System, existing: Existing, host: Host): Promise<string> {
-  const rules = parseSiteRules(await sql(system, existing.place, SITE_RULES));
+  const rules = await askSiteRules((query) => sql(system, existing.place, query));
   const caveats = [
     ...(await refusedRoles(system, existing, rules, host)),
     ...(await privilegedNotes(system, existing.place)),
@@ -53,23 +56,22 @@ function named(names: readonly string[]): string {
 async function refusedRoles(
   system: System,
   { place, files }: Existing,
-  rules: readonly SiteRule[],
+  site: SiteRules,
   { address }: Host,
 ): Promise<readonly string[]> {
   const clients = JSON.parse(await sql(system, place, CLIENTS)) as readonly string[];
-  const interfaces = ownInterfaces();
-  const fromHere = rules.filter(
-    (rule) =>
-      rule.type !== 'hostnossl' &&
-      rule.type !== 'hostgssenc' &&
-      rule.databases?.length !== 0 &&
-      networksOf(rule, interfaces)?.some((network) => contains(network, address)) === true,
+  const facts = { ...factsOf(site), interfaces: ownInterfaces() };
+  // The entry `all` stands for a database that no rule names.
+  const shown = site.rules.flatMap(({ databases }) =>
+    databases.filter((one) => !isIndirect(one)).map(nameOf),
   );
-  const isAdmitted = (role: string): boolean => {
-    const deciding = fromHere.find(
-      (rule) => rule.roles.includes(role) && (acceptsPassword(rule) || rule.databases === null),
-    );
-    return deciding !== undefined && acceptsPassword(deciding);
+  const databases = [...new Set([...shown, ...(site.names?.databases ?? [])])];
+  const isAdmitted = (user: string): boolean => {
+    const own = site.rules.filter((rule) => concernsRole(rule, user, facts));
+    return databases.some((database) => {
+      const certain = deciders(own, { user, database, address, usesTls: true }, facts).at(-1);
+      return certain !== undefined && acceptsBouncer(certain);
+    });
   };
   const refused = clients.filter((role) => !isAdmitted(role));
   if (clients.length === 0) return [];
@@ -83,13 +85,20 @@ async function refusedRoles(
   ];
 }
 
-function uncheckedRules(rules: readonly SiteRule[]): readonly string[] {
-  const own = rules.filter(({ roles, databases }) => roles.length > 0 && databases?.length !== 0);
+function uncheckedRules({ rules }: SiteRules): readonly string[] {
+  const own = rules.filter(({ databases }) => databases.some((one) => one !== 'replication'));
   const methods = own
     .filter((rule) => !acceptsPassword(rule) && rule.method !== 'reject')
-    .map(({ method }) => method ?? '');
-  const hosts = own.filter((rule) => networksOf(rule, []) === undefined).map(({ address }) => address ?? '');
+    .map(({ method }) => method);
+  const hosts = own
+    .filter((rule) => networksOf(rule, { interfaces: [] }) === undefined)
+    .map(({ address }) => address);
   return [
+    ...some(
+      own.flatMap(({ method, line }) => (method === 'password' ? String(line) : [])),
+      (all) =>
+        `PgBouncer cannot send a password in clear text, which pg_hba.conf demands in line ${all}. Replace the method password with md5 there`,
+    ),
     ...some(
       methods,
       (all) =>

@@ -2,32 +2,24 @@ import { hostname } from 'node:os';
 import { withText } from '../../config/toml-text.js';
 import { describeError, hasCode } from '../../domain/errors.js';
 import { ConsoleClient } from '../../adapters/pgbouncer/console-connection.js';
-import { admissionBy, bouncerRules, parseSiteRules, type SiteRule } from '../../adapters/pgbouncer/hba.js';
+import { admissionBy, bouncerRules } from '../../adapters/pgbouncer/hba.js';
+import { askSiteRules } from '../../adapters/postgres/roles/site-rules.js';
+import type { SiteRules } from '../../util/rules/site-rules.js';
 import { readSecrets, type Place } from '../certificates/cluster-secrets.js';
 import { places } from '../places.js';
 import { withIncludes } from '../programs/bouncer-access.js';
-import { admissionIn, surroundingsOf } from '../programs/bouncer-rules.js';
+import { admissionIn, bouncerUsers, surroundingsOf } from '../programs/bouncer-rules.js';
 import { pooledEndpoint, type LocalEndpoint } from '../programs/endpoints.js';
 import { editAsPostgres, readAs } from '../programs/postgres-files.js';
 import { sql } from '../programs/postgres.js';
 import { openLines, rulesWithRequiredTls, withRequiredTls } from '../programs/required-tls.js';
 import { insist, type Step } from '../steps.js';
 import type { System } from '../system.js';
-import {
-  CREATE_RULES_FUNCTION,
-  HAS_RULES_FUNCTION,
-  SITE_RULES,
-} from '../../adapters/postgres/roles/rules-function.js';
+import { CREATE_RULES_FUNCTION, HAS_RULES_FUNCTION } from '../../adapters/postgres/roles/rules-function.js';
 import { withClientRules } from '../takeover/client-rules.js';
 import { keepCopy } from '../takeover/copies.js';
 import type { UpdatePlan } from './plan.js';
-import {
-  md5RolesIn,
-  PLAIN_CLIENTS,
-  refusedByBouncer,
-  refusedByPostgres,
-  type RefusedClient,
-} from './refused-clients.js';
+import { PLAIN_CLIENTS, refusedByBouncer, refusedByPostgres, type RefusedClient } from './refused-clients.js';
 import { pooledConsole } from './running-bouncer.js';
 
 /**
@@ -52,7 +44,7 @@ interface ClosingRequest {
   readonly plan: UpdatePlan;
   readonly system: System;
   /** Asks as the proxy of this host does. Undefined if the primary offers no rules yet. */
-  readonly askPrimary: () => Promise<readonly SiteRule[] | undefined>;
+  readonly askPrimary: () => Promise<SiteRules | undefined>;
   readonly signal: AbortSignal;
 }
 
@@ -87,7 +79,7 @@ async function closingOf(given: ClosingRequest): Promise<Closing> {
   const server = await ownServer(system);
   if (server?.isPrimary === true) {
     const { place, open } = server;
-    const rules = rulesWithRequiredTls(parseSiteRules(await sql(system, place, SITE_RULES)), open);
+    const rules = rulesWithRequiredTls(await askSiteRules((query) => sql(system, place, query)), open);
     const affectsOthers = open.length > 0 && (await sql(system, place, HAS_RULES_FUNCTION)) === 't';
     const offer: Step = {
       what: 'let the PgBouncer of each host copy the access rules',
@@ -104,9 +96,9 @@ async function closingOf(given: ClosingRequest): Promise<Closing> {
   const bouncer = await closeBouncer(given, rules, false);
   if (server === undefined || server.open.length === 0) return bouncer;
   // A failover would otherwise bring the demand for TLS to all hosts, unannounced.
-  const { type, address, databases, method } = rules.at(-1) ?? {};
+  const { type, address, databases, method } = rules.rules.at(-1) ?? {};
   const isPrimaryOpen =
-    type === 'host' && address === 'all' && databases === null && method === 'scram-sha-256';
+    type === 'host' && address === 'all' && databases?.join() === 'all' && method === 'scram-sha-256';
   return isPrimaryOpen ? { ...bouncer, obstacle: PRIMARY_FIRST } : withServer(bouncer, system, server);
 }
 
@@ -135,7 +127,7 @@ async function withServer(closing: Closing, system: System, server: OwnServer): 
 /** @param areNew whether the rules differ from those that the cluster's PgBouncers may have already */
 async function closeBouncer(
   { plan, system, signal }: ClosingRequest,
-  rules: readonly SiteRule[],
+  rules: SiteRules,
   areNew: boolean,
 ): Promise<Closing> {
   const { options, template, config } = plan;
@@ -152,7 +144,8 @@ async function closeBouncer(
   const running: LocalEndpoint[] = [];
   for (const endpoint of [{ ...pooledEndpoint, port: pooledConsole(options).port }, ...plan.endpoints])
     if (await system.isActive(endpoint.unit)) running.push(endpoint);
-  const admits = admissionBy(rules, around, md5RolesIn((await system.read(places.bouncerUsers)) ?? ''));
+  const users = await bouncerUsers(system, options['pgbouncer-user']);
+  const admits = admissionBy(rules, users, around);
   const lists = running.map(({ port }) =>
     refusedByBouncer({ ...pooledConsole(options), port }, admits, signal),
   );
@@ -163,7 +156,7 @@ async function closeBouncer(
     what: `copy the access rules to ${places.bouncerRules}`,
     run: async () => {
       if (await system.exists(places.bouncerRules)) await keepCopy(system, places.bouncerRules, 'pgcm-proxy');
-      await system.write(places.bouncerRules, bouncerRules(rules, around), {
+      await system.write(places.bouncerRules, bouncerRules(rules, users, around), {
         owner: 'pgcm-proxy:postgres',
         mode: 0o640,
       });

@@ -1,18 +1,11 @@
 import { z } from 'zod';
 import { ConsoleClient, type ConsoleOptions } from '../../adapters/pgbouncer/console-connection.js';
 import type { BouncerClient } from '../../adapters/pgbouncer/hba.js';
-import { matches } from '../../util/access-rules.js';
+import { deciders } from '../../util/rules/evaluate.js';
 
 /** A connected client that could not log in again. */
 export interface RefusedClient extends BouncerClient {
   readonly port: number;
-}
-
-/** @param users the content of PgBouncer's auth_file */
-export function md5RolesIn(users: string): readonly string[] {
-  return [...users.matchAll(/^"(.*)" "md5[\da-f]{32}"$/gm)].map(([, name = '']) =>
-    name.replaceAll('""', '"'),
-  );
 }
 
 /** @param admits the result of `admissionBy` */
@@ -71,6 +64,6 @@ export function refusedByPostgres(
   const { rules, clients } = plainClients.parse(JSON.parse(answer));
   return clients
     .filter(({ address }) => !['127.0.0.1', '::1'].includes(address))
-    .filter((login) => open.includes(rules.find((rule) => matches(rule, login, false) === true)?.line ?? 0))
+    .filter((login) => open.includes(deciders(rules, { ...login, usesTls: false }).at(-1)?.line ?? 0))
     .map(({ user, database, address }) => ({ port, role: user, database, address, usesTls: false }));
 }

@@ -35,6 +35,38 @@ export function overlapOf(first: Network, second: Network): Network | undefined 
     : undefined;
 }
 
+/** The networks that have all other addresses of this family. Undefined if a mask is not contiguous. */
+export function gapsBetween(networks: readonly Network[], family: 4 | 6): readonly Network[] | undefined {
+  const [length, width] = family === 4 ? [4, 8] : [8, 16];
+  const bitsOf = (address: string): string =>
+    numberOf(address)
+      .toString(2)
+      .padStart(length * width, '0');
+  const masks = networks.map(({ netmask }) => bitsOf(netmask));
+  if (masks.some((mask) => mask.includes('01'))) return undefined;
+  const gapsIn = (prefix: string, inside: readonly string[]): readonly string[] => {
+    if (inside.length === 0) return [prefix];
+    if (inside.includes(prefix)) return [];
+    const halves = [`${prefix}0`, `${prefix}1`];
+    return halves.flatMap((half) =>
+      gapsIn(
+        half,
+        inside.filter((one) => one.startsWith(half)),
+      ),
+    );
+  };
+  const prefixes = networks.map(({ address }, at) =>
+    bitsOf(address).slice(0, (masks[at]?.lastIndexOf('1') ?? 0) + 1),
+  );
+  return gapsIn('', prefixes).map((prefix) => {
+    const bits = prefix.padEnd(length * width, '0');
+    const address = joined(
+      Array.from({ length }, (_, at) => Number.parseInt(bits.slice(at * width, (at + 1) * width), 2)),
+    );
+    return { address, netmask: netmaskOf(address, prefix.length) };
+  });
+}
+
 export function numberOf(address: string): bigint {
   const width = isIP(address) === 4 ? 8n : 16n;
   return partsOf(address).reduce((sum, part) => (sum << width) + BigInt(part), 0n);

@@ -29,6 +29,9 @@ export const operationKeys = {
   runner: `${keys.coordination}runner`,
 } as const;
 
+/** Each write tells the proxies to copy the roles and rules. */
+export const clientChangesMarker = `${keys.coordination}changes/clients`;
+
 export const careKeys = {
   sortOrder: `${keys.coordination}sort-order`,
   turn: `${keys.coordination}turn`,

@@ -1,32 +1,72 @@
 import { escapeIdentifier as quoteName } from 'pg';
-import { roleNamesIn, withRoleNames } from '../../../domain/cluster/host-logins.js';
+import type { AccessRule } from '../../../domain/checks/checkup.js';
+import { withRoleNames } from '../../../domain/cluster/host-logins.js';
 import { rolesOfService, secondLoginOf } from '../../../domain/cluster/services.js';
-import { contains, netmaskOf, wholeAddress } from '../../../util/net/networks.js';
+import { wholeAddress } from '../../../util/net/networks.js';
+import { conflicts, covers, dissenters, isEverywhere, isFallback } from '../../../util/rules/compare.js';
+import {
+  acceptsPassword,
+  concernsDatabase,
+  concernsRole,
+  matchesAddress,
+} from '../../../util/rules/evaluate.js';
+import { readRule, type TypedRule } from '../../../util/rules/parse.js';
+import { belongsBefore, withRule } from '../../../util/rules/place.js';
 
 /**
- * The rules of a service among those of `pgcm config`. They are known by their list of roles. A network has a prefix
- * length, and a host of the cluster has a netmask:
+ * The rules of a service among those of `pgcm config`. They are known by their list of roles, and their parts by their
+ * spelling, because a comment would get a rule encrypted. With `--network`:
  *
- *     hostssl shop shop_owner,shop_app,shop_reader 10.1.0.0/16 scram-sha-256
- *     hostssl shop shop_owner,shop_app,shop_reader 10.0.0.4 255.255.255.255 scram-sha-256
- *     host all shop_owner,shop_app,shop_reader all reject
+ *     hostssl shop shop_owner,shop_app,shop_reader 10.1.0.0/16 scram-sha-256               network
+ *     hostssl shop shop_owner,shop_app,shop_reader 10.0.0.4 255.255.255.255 scram-sha-256  host
+ *     host all shop_owner,shop_app,shop_reader all reject                                  end
  *
- * Without a network, the only rule rejects the roles in the databases that are open to every role.
+ * A rule cannot say "all databases but one". So without a network, the end must follow what the general rules say about
+ * the service's own database: a `base` for each such rule in the primary's own file, and a `copy` for each later one here.
+ *
+ *     host "shop" shop_owner,shop_app,shop_reader 10.9.0.0 255.255.0.0 "reject"            copy
+ *     hostssl "shop" shop_owner,shop_app,shop_reader all scram-sha-256                     base
+ *     host all shop_owner,shop_app,shop_reader all reject                                  end
+ *
+ * Release 0.7.0 wrote only an end, which listed the databases that existed.
  */
-const SERVICE_RULE =
-  /^host(?:ssl)? .+? (?<roles>(?<name>[\w-]+)_owner,\k<name>_app,\k<name>_reader(?:,\S+)?) (?:all reject|(?<network>\S+\/\d+) scram-sha-256|(?<host>\S+) \S+ scram-sha-256)$/;
+type Part = 'network' | 'host' | 'copy' | 'base' | 'end';
 
-const partsOf = (rule: string): Partial<Record<string, string>> => SERVICE_RULE.exec(rule)?.groups ?? {};
+const ROLES = /^([\w-]+)_owner,\1_app,\1_reader(?:,\S+)?$/;
 
-const partsIn = (rules: readonly string[], name: string, part: string): readonly string[] =>
-  rules.map(partsOf).flatMap((parts) => (parts['name'] === name ? (parts[part] ?? []) : []));
+const parts = new WeakMap<TypedRule, { readonly name: string; readonly part: Part } | undefined>();
+
+export const serviceOf = (rule: TypedRule): { readonly name: string; readonly part: Part } | undefined =>
+  parts.getOrInsertComputed(rule, ({ type, fields: [, database, roles = '', ...rest] }) => {
+    const [name, tail] = [ROLES.exec(roles)?.[1], rest.join(' ')];
+    if (name === undefined || !type.startsWith('host')) return undefined;
+    if (database === `"${name}"`) return { name, part: tail.endsWith('"') ? 'copy' : 'base' };
+    if (database !== name)
+      return type === 'host' && tail === 'all reject' ? { name, part: 'end' } : undefined;
+    if (/^\S+\/\d+ scram-sha-256$/.test(tail)) return { name, part: 'network' };
+    return /^\S+ \S+ scram-sha-256$/.test(tail) ? { name, part: 'host' } : undefined;
+  });
+
+const isOf = (name: string, part?: Part) => (rule: TypedRule) =>
+  serviceOf(rule)?.name === name && (part === undefined || serviceOf(rule)?.part === part);
+
+const servicesWith = (rules: readonly TypedRule[], part: Part): ReadonlySet<string> =>
+  new Set(rules.map(serviceOf).flatMap((one) => (one?.part === part ? one.name : [])));
+
+const read = (rules: readonly string[]): readonly TypedRule[] => rules.map(readRule);
+
+const textsOf = (rules: readonly TypedRule[]): readonly string[] => rules.map(({ text }) => text);
+
+export const hasRules = (rules: readonly string[], name: string): boolean => read(rules).some(isOf(name));
 
 export const networksOfService = (rules: readonly string[], name: string): readonly string[] =>
-  partsIn(rules, name, 'network');
+  read(rules)
+    .filter(isOf(name, 'network'))
+    .map(({ fields }) => fields[3] ?? '');
 
 /** The services that are limited to networks. */
 export const limitedServices = (rules: readonly string[]): readonly string[] => [
-  ...new Set(rules.map(partsOf).flatMap(({ name = [], network }) => (network === undefined ? [] : name))),
+  ...servicesWith(read(rules), 'network'),
 ];
 
 const token = (name: string): string =>
@@ -34,73 +74,65 @@ const token = (name: string): string =>
     ? name
     : quoteName(name);
 
-/** A rule with these names in its list of roles can match a role that it does not name. */
-const WIDE_ROLE = /^(all$|"?[+/@])/;
+/** @param secondLogins those that exist. The present rules lack one if the service had none during its rotation. */
+function rolesIn(own: readonly TypedRule[], name: string, secondLogins: readonly string[] = []): string {
+  const further = rolesOfService(name)
+    .map(secondLoginOf)
+    .filter((login) => secondLogins.includes(login));
+  return [...new Set([...(own[0]?.fields[2]?.split(',') ?? rolesOfService(name)), ...further])].join();
+}
+
+const endOf = (roles: string): TypedRule => readRule(`host all ${roles} all reject`);
+
+/** Like `belongsBefore`. The refusal of a network precedes all permits of a service, because its networks and hosts change. */
+export function belongsBeforeService(rule: TypedRule, own: TypedRule): boolean {
+  if (rule.method !== 'reject') return belongsBefore(rule, own);
+  return isEverywhere(rule)
+    ? conflicts(rule, own) && !isFallback(rule, own)
+    : conflicts({ ...rule, address: 'all' }, own);
+}
 
 /** Before the first rule that could hide the service's own, but after the administrator's refusals of an address up to there. */
-function firstPlace(rules: readonly string[], name: string): number {
-  const blocksAddress = (rule: string): boolean =>
-    /\sreject\s*(#.*)?$/.test(rule) && !/(\sall|\/0)\s+reject\b/.test(rule);
-  const couldHide = (rule: string): boolean =>
-    !blocksAddress(rule) && roleNamesIn(rule).some((role) => WIDE_ROLE.test(role) || role.includes(name));
-  const end = rules.findIndex((rule) => partsOf(rule)['name'] === undefined && couldHide(rule));
+function firstPlace(rules: readonly TypedRule[], own: readonly TypedRule[]): number {
+  const blocksAddress = (rule: TypedRule): boolean => rule.method === 'reject' && !isEverywhere(rule);
+  const couldHide = (rule: TypedRule): boolean =>
+    serviceOf(rule) === undefined && !blocksAddress(rule) && own.some((one) => conflicts(rule, one));
+  const end = rules.findIndex(couldHide);
   return rules.slice(0, end < 0 ? undefined : end).findLastIndex(blocksAddress) + 1;
 }
 
-/** Existing rules keep their place. */
-function replaced(rules: readonly string[], name: string, own: readonly string[]): readonly string[] {
-  const isOwn = (rule: string): boolean => partsOf(rule)['name'] === name;
-  const place = rules.some(isOwn) ? rules.findIndex(isOwn) : firstPlace(rules, name);
-  return rules.filter((rule) => !isOwn(rule)).toSpliced(place, 0, ...own);
-}
-
-const rolesIn = (rules: readonly string[], name: string): string =>
-  partsIn(rules, name, 'roles')[0] ?? rolesOfService(name).join();
-
-/** Keeps the roles of a service out of these databases. */
-export function withClosedDatabases(
-  rules: readonly string[],
-  name: string,
-  databases: readonly string[],
-): readonly string[] {
-  const names = databases.filter((one) => one !== name && /^\P{Cc}+$/u.test(one)).map(token);
-  if (names.length === 0 || networksOfService(rules, name).length > 0) return rules;
-  return replaced(rules, name, [`host ${names.join()} ${rolesIn(rules, name)} all reject`]);
-}
-
-function isWithin(network: string, host: string): boolean {
-  const [address = '', bits] = network.split('/');
-  return contains({ address, netmask: netmaskOf(address, Number(bits)) }, host);
-}
-
 /** PostgreSQL sees the address of PgBouncer, so the hosts outside of the networks need rules too. */
-function hostRules(lead: string, networks: readonly string[], hosts: readonly string[]): readonly string[] {
+function hostRules(lead: string, networks: readonly TypedRule[], hosts: readonly string[]): TypedRule[] {
   return [...new Set(hosts)]
-    .filter((host) => !networks.some((network) => isWithin(network, host)))
+    .filter((host) => !networks.some((network) => matchesAddress(network, host)))
     .sort()
-    .map((host) => `${lead} ${host} ${wholeAddress(host).netmask} scram-sha-256`);
+    .map((host) => readRule(`${lead} ${host} ${wholeAddress(host).netmask} scram-sha-256`));
 }
 
-/**
- * Admits the roles of a service only to its database, and only from these networks and the cluster's hosts.
- * @param secondLogins those that exist. The present rules lack one if the service had none during its rotation.
- */
+/** Admits the roles of a service only to its database, and only from these networks and the cluster's hosts. */
 export function withNetworks(
-  rules: readonly string[],
+  texts: readonly string[],
   name: string,
   networks: readonly string[],
   hosts: readonly string[],
   secondLogins: readonly string[] = [],
 ): readonly string[] {
-  const own = rolesOfService(name).map(secondLoginOf);
-  const further = own.filter((login) => secondLogins.includes(login));
-  const roles = [...new Set([...rolesIn(rules, name).split(','), ...further])].join();
+  const rules = read(texts);
+  const [own, rest] = [rules.filter(isOf(name)), rules.filter((rule) => !isOf(name)(rule))];
+  const roles = rolesIn(own, name, secondLogins);
   const lead = `hostssl ${name} ${roles}`;
-  return replaced(rules, name, [
-    ...networks.map((network) => `${lead} ${network} scram-sha-256`),
-    ...hostRules(lead, networks, [...partsIn(rules, name, 'host'), ...hosts]),
-    `host all ${roles} all reject`,
-  ]);
+  const wanted = networks.map((network) => readRule(`${lead} ${network} scram-sha-256`));
+  const known = own.filter(isOf(name, 'host')).map(({ address }) => address);
+  const permits = [...wanted, ...hostRules(lead, wanted, [...known, ...hosts])];
+  const end = endOf(roles);
+  if (own.length === 0 || own.some(isOf(name, 'base')))
+    return textsOf(rest.toSpliced(firstPlace(rest, [...permits, end]), 0, ...permits, end));
+  // The administrator's exceptions stay before the permits, or before the end.
+  const placeOf = (last: TypedRule | undefined): number =>
+    rules.slice(0, last && rules.indexOf(last)).filter((rule) => !isOf(name)(rule)).length;
+  return textsOf(
+    rest.toSpliced(placeOf(own.at(-1)), 0, end).toSpliced(placeOf(own.at(-2) ?? own[0]), 0, ...permits),
+  );
 }
 
 /**
@@ -108,20 +140,122 @@ export function withNetworks(
  * @param areAll whether the cluster has no other hosts. Otherwise one that is down keeps its rules.
  */
 export function withClusterHosts(
-  rules: readonly string[],
+  texts: readonly string[],
   hosts: readonly string[],
   areAll: boolean,
 ): readonly string[] {
-  return limitedServices(rules).reduce((before, name) => {
-    const isOwn = (part: string) => (rule: string) =>
-      partsOf(rule)['name'] === name && partsOf(rule)[part] !== undefined;
-    const all = [...(areAll ? [] : partsIn(before, name, 'host')), ...hosts];
-    const lead = `hostssl ${name} ${rolesIn(before, name)}`;
-    const wanted = hostRules(lead, networksOfService(before, name), all);
-    const rest = before.filter((rule) => !isOwn('host')(rule));
-    const isSame = wanted.join() === before.filter(isOwn('host')).sort().join();
-    return isSame ? before : rest.toSpliced(rest.findLastIndex(isOwn('network')) + 1, 0, ...wanted);
-  }, rules);
+  let rules = read(texts);
+  for (const [name, own] of Map.groupBy(rules, (rule) => serviceOf(rule)?.name ?? '')) {
+    const [networks, present] = [own.filter(isOf(name, 'network')), own.filter(isOf(name, 'host'))];
+    if (networks.length === 0) continue;
+    const all = [...(areAll ? [] : present.map(({ address }) => address)), ...hosts];
+    const wanted = hostRules(`hostssl ${name} ${rolesIn(own, name)}`, networks, all);
+    if (textsOf(wanted).toSorted().join() === textsOf(present).toSorted().join()) continue;
+    const last = rules.findLastIndex((rule) => networks.includes(rule) || present.includes(rule));
+    rules = [
+      ...rules.slice(0, last + 1).filter((rule) => !present.includes(rule)),
+      ...wanted,
+      ...rules.slice(last + 1),
+    ];
+  }
+  return textsOf(rules);
+}
+
+/** A new role is in no group, and a pattern is not meant for it. */
+export const AS_NEW_ROLE = { isMember: (): boolean => false, fits: (): boolean => false };
+
+/** Whether a rule for TCP concerns each role of a service in its own database. */
+export function concernsService(rule: AccessRule, name: string): readonly boolean[] {
+  // A refusal counts in case of doubt.
+  const isInDatabase = (user: string): boolean =>
+    concernsDatabase(rule, { user, database: name }, { isMember: AS_NEW_ROLE.isMember }) ??
+    !acceptsPassword(rule);
+  return rolesOfService(name).map(
+    (user) => rule.type !== 'local' && concernsRole(rule, user, AS_NEW_ROLE) === true && isInDatabase(user),
+  );
+}
+
+/** What the general rules say about a service's database, without the permits that `later` makes needless. */
+function narrowedTo(
+  general: readonly AccessRule[],
+  { name, roles, mark }: Readonly<Record<'name' | 'roles' | 'mark', string>>,
+  later: readonly TypedRule[],
+): readonly TypedRule[] {
+  return general
+    .filter((rule) => concernsService(rule, name).every(Boolean))
+    .reduceRight((kept, { type, address, netmask, method }) => {
+      const origin = /^[\w.:-]+$/.test(address) ? `${address} ${netmask}`.trim() : quoteName(address);
+      const outcome = acceptsPassword({ method }) ? 'scram-sha-256' : 'reject';
+      const rule = readRule(`${type} "${name}" ${roles} ${origin} ${mark}${outcome}${mark}`);
+      return dissenters(rule, kept)?.length === 0 ? kept : [rule, ...kept];
+    }, later);
+}
+
+/**
+ * Keeps the roles of a service in its database, where the general rules decide. `withGeneralRules` must follow.
+ * @param ofPrimary the rules in the primary's own file
+ */
+export function withConfinement(
+  texts: readonly string[],
+  name: string,
+  ofPrimary: readonly AccessRule[],
+  secondLogins: readonly string[] = [],
+): readonly string[] {
+  const rules = read(texts);
+  const roles = rolesIn(rules.filter(isOf(name)), name, secondLogins);
+  const end = endOf(roles);
+  const found = narrowedTo(ofPrimary, { name, roles, mark: '' }, [end]).slice(0, -1);
+  const base = found.filter((rule, at) => !found.slice(0, at).some((earlier) => covers(earlier, rule)));
+  // Release 0.7.0 does not know a permit for `all` as part of a service. Its --network replaces the others, and so precedes that one.
+  const isLast = (rule: TypedRule): number => Number(rule.address === 'all' && base.every(acceptsPassword));
+  const own =
+    base.length > 0
+      ? base.toSorted((a, b) => isLast(a) - isLast(b))
+      : [readRule(`host "${name}" ${roles} all reject`)];
+  const place = rules.findIndex(isOf(name));
+  const rest = rules.filter((rule) => !isOf(name)(rule));
+  return textsOf(rest.toSpliced(place < 0 ? rest.length : place, 0, ...own, end));
+}
+
+/** The rules that `withGeneralRules` places by itself. */
+export function floatingIn(rules: readonly TypedRule[]): (rule: TypedRule) => boolean {
+  const names = servicesWith(rules, 'base').intersection(servicesWith(rules, 'end'));
+  const floating = names.difference(servicesWith(rules, 'network'));
+  return (rule) => floating.has(serviceOf(rule)?.name ?? '');
+}
+
+/**
+ * Puts the rules of the services without a network last, so that those of the administrator decide first. But they precede
+ * a permit for all roles, which would open other databases. They then repeat what that and the later rules say.
+ */
+export function withGeneralRules(texts: readonly string[]): readonly string[] {
+  const all = read(texts);
+  const isFloating = floatingIn(all);
+  const others = all.filter((rule) => !isFloating(rule));
+  const isForAll = ({ users }: TypedRule): boolean => users.includes('all');
+  const opens = (rule: TypedRule): boolean =>
+    isForAll(rule) &&
+    rule.method !== 'reject' &&
+    rule.type !== 'local' &&
+    rule.databases.some((entry) => entry !== 'replication');
+  const place = others.some(opens) ? others.findIndex(opens) : others.length;
+  const later = others.slice(place);
+  const blocks = [...Map.groupBy(all.filter(isFloating), (rule) => serviceOf(rule)?.name ?? '')].flatMap(
+    ([name, own]) => {
+      const fixed = [...own.filter(isOf(name, 'base')), ...own.filter(isOf(name, 'end'))];
+      return narrowedTo(later.filter(isForAll), { name, roles: rolesIn(fixed, name), mark: '"' }, fixed);
+    },
+  );
+  // A rule for single roles or for a group is not repeated, so it moves up instead.
+  const own = new Set(blocks);
+  const placed = later.reduce<readonly TypedRule[]>(
+    (rules, rule) => {
+      const found = withRule(rules, rule, (one) => !isForAll(rule) && own.has(one) && conflicts(rule, one));
+      return 'rules' in found ? found.rules : [...rules, rule];
+    },
+    [...others.slice(0, place), ...blocks],
+  );
+  return textsOf(placed);
 }
 
 /** Extends each rule that names the role `from` to the role `to`. */

@@ -4,6 +4,7 @@ import { ROLE_MARK } from '../../../domain/cluster/services.js';
 import { isTrustedOwner } from '../../../domain/routing/session-settings.js';
 import { textOf, type Session } from '../client/connection.js';
 import { LOGINS_REVISION, PRIVILEGED_ROLES } from '../roles/served-clients.js';
+import { RULE_METHOD } from '../roles/rules-function.js';
 import { aroundRules, read, rulesIn } from '../settings/spec-files.js';
 
 /** What `pgcm database` needs to know about the primary. It has no password hashes, and no options of rules. */
@@ -100,7 +101,7 @@ const databases = (withSizes: boolean): string => `
 /** Since PostgreSQL 16, a rule can be in an included file. */
 const RULES = `
   SELECT line_number AS line, type, database AS databases, user_name AS users, coalesce(address, '') AS address,
-    coalesce(netmask, '') AS netmask, auth_method AS method,
+    coalesce(netmask, '') AS netmask, ${RULE_METHOD} AS method,
     coalesce(to_jsonb(r) ->> 'file_name' = current_setting('hba_file'), true) AS "isInMainFile"
   FROM pg_hba_file_rules r WHERE type IS NOT NULL`;
 

@@ -10,7 +10,7 @@ import { FUNCTION_SETTINGS, HAS_FUNCTION_SETTINGS } from '../../../domain/routin
 import { textOf, type Row, type Session } from '../client/connection.js';
 import { quoteText } from '../settings/settings.js';
 import { edit } from '../settings/spec-files.js';
-import { CREATE_RULES_FUNCTION } from './rules-function.js';
+import { CREATE_RULES_FUNCTION, HAS_ACCESS_RULES } from './rules-function.js';
 import { SERVED_CLIENTS } from './served-clients.js';
 import { ofStatistics, STATISTICS_STATE } from './statistics-function.js';
 
@@ -39,7 +39,7 @@ const SERVER = `
     (SELECT rolcanlogin FROM pg_authid WHERE rolname = '${PROXY_ROLE}') AS has_shared_login,
     (SELECT rolpassword IS NOT NULL FROM pg_authid WHERE rolname = '${PROXY_ROLE}') AS has_shared_password,
     has_function_privilege(to_regrole('${PROXY_ROLE}'), to_regprocedure('pgcm.clients()'), 'EXECUTE') AS is_unfiltered,
-    to_regprocedure('pgcm.client_rules()') IS NOT NULL AS offers_rules,
+    to_regprocedure('pgcm.client_rules()') IS NOT NULL AS offers_rules, ${HAS_ACCESS_RULES} AS has_access_rules,
     (SELECT ${HAS_FUNCTION_SETTINGS} IS NOT TRUE
      FROM pg_proc WHERE oid = to_regprocedure('pgcm.client_rules()')) AS rules_lack_settings,
     (SELECT prosrc = ${quoteText(SERVED_CLIENTS)} AND ${HAS_FUNCTION_SETTINGS}
@@ -149,7 +149,8 @@ export async function keepHostRoles(
 function ofGroup(server: Row, { isSharedClosed }: HostLogins): readonly RoleChange[] {
   const isShared = server['has_shared_login'] === true;
   const closing = { what: `end the shared login ${PROXY_ROLE}`, sql: shutOut(PROXY_ROLE) };
-  const offering = { what: 'create pgcm.client_rules()', sql: CREATE_RULES_FUNCTION };
+  const offering = { what: 'create pgcm.client_rules() and pgcm.access_rules()', sql: CREATE_RULES_FUNCTION };
+  const lacksRules = server['offers_rules'] === true ? server['has_access_rules'] !== true : isSharedClosed;
   const pinning = {
     what: "make pgcm.client_rules() independent of the planner's settings",
     sql: `ALTER FUNCTION pgcm.client_rules() ${FUNCTION_SETTINGS}`,
@@ -165,7 +166,7 @@ function ofGroup(server: Row, { isSharedClosed }: HostLogins): readonly RoleChan
     ...((isSharedClosed || !isShared) && server['is_unfiltered'] === true ? [hiding] : []),
     ...(isSharedClosed && (isShared || server['has_shared_password'] === true) ? [closing] : []),
     // A restore can go back to a time before the cluster was closed. Each PgBouncer would then keep its rules for ever.
-    ...(isSharedClosed && server['offers_rules'] !== true ? [offering] : []),
+    ...(lacksRules ? [offering] : []),
   ];
 }
 

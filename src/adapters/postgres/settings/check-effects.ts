@@ -1,5 +1,5 @@
 import type { Values } from '../../../domain/operations/spec.js';
-import { matches } from '../../../util/access-rules.js';
+import { deciders } from '../../../util/rules/evaluate.js';
 import { textOf, type Row } from '../client/connection.js';
 import type { ParsedRule } from './check-rules.js';
 
@@ -33,11 +33,9 @@ export function warningsAbout(
   });
   const rejected = sessions.flatMap(({ role, database, address, tls }) => {
     const login = { user: textOf(role), database: textOf(database), address: textOf(address) };
-    // A rule that may admit the role ends the search too, so the warning is given only if it is certain.
-    const decides = (one: ParsedRule): boolean =>
-      matches(one, login, tls === 'true') ?? one.method !== 'reject';
-    const rule = login.address === '' ? undefined : rules.find(decides);
-    return rule?.method === 'reject'
+    // The warning is given only if it is certain.
+    const possible = deciders(rules, { ...login, usesTls: tls === 'true' });
+    return login.address !== '' && possible.every((rule) => rule?.method === 'reject')
       ? `a rule rejects ${login.user}, which is connected to ${login.database} now`
       : [];
   });

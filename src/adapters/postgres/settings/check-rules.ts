@@ -3,9 +3,9 @@ import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { quote } from '../../../domain/address.js';
-import type { RemoteLogin } from '../../../domain/checks/checkup.js';
 import { PgcmError } from '../../../domain/errors.js';
-import { concerns, matches } from '../../../util/access-rules.js';
+import { acceptsPassword, deciders, type RuleLogin } from '../../../util/rules/evaluate.js';
+import { methodOf, nameOf, withQuotes } from '../../../util/rules/parse.js';
 import { CANDIDATE, inScratch, run, writeCandidate } from './check-settings.js';
 import type { Row } from '../client/connection.js';
 import type { ServerOptions } from '../options.js';
@@ -75,7 +75,10 @@ export async function parseRules(
     return z.array(parsedRule).parse(JSON.parse(json));
   });
   const wrong = parsed.find(({ type }) => type === '');
-  if (wrong === undefined) return parsed;
+  if (wrong === undefined)
+    return parsed.map((rule) =>
+      withQuotes({ ...rule, method: methodOf(rule.method, rule.options) }, rules[rule.line - 1] ?? ''),
+    );
   throw new PgcmError(
     'refused',
     `the rule "${rules[wrong.line - 1] ?? ''}" has an error: ${wrong.error || 'see its parts'}`,
@@ -84,51 +87,38 @@ export async function parseRules(
 
 export interface OwnLogins {
   readonly local: Pick<ServerOptions['local'], 'user' | 'password'>;
-  readonly remote: readonly RemoteLogin[];
+  readonly remote: readonly RuleLogin[];
   /** The groups of each role. Undefined if PostgreSQL did not answer. */
   readonly groups: ReadonlyMap<string, readonly string[]> | undefined;
 }
-
-const PASSWORDS = ['scram-sha-256', 'md5', 'password'];
 
 /** Finds the first rule that might keep one of pgcm's logins out, and describes that login. */
 export function lockout(
   rules: readonly ParsedRule[],
   { local, remote, groups }: OwnLogins,
 ): { readonly line: number; readonly login: string } | undefined {
-  const forRole = (user: string): readonly ParsedRule[] =>
-    rules.map((rule) => ({ ...rule, users: rule.users.flatMap((name) => resolved(name, user, groups)) }));
-  const own = { user: local.user, database: 'postgres', address: '' };
-  const admitsLocally = ({ method, options }: ParsedRule): boolean =>
-    method === 'trust' ||
-    (method === 'peer' &&
-      (options.length === 0 ? userInfo().username === local.user : options[0] === 'map=pgcm')) ||
-    (PASSWORDS.includes(method) && (local.password ?? '') !== '');
-  const first = forRole(own.user).find((rule) => rule.type === 'local' && concerns(rule, own) !== false);
-  if (first !== undefined && !admitsLocally(first))
-    return { line: first.line, login: `${own.user} on the local socket` };
-  for (const login of remote) {
-    for (const rule of forRole(login.user)) {
-      const match = matches(rule, login);
-      const admits =
-        [...PASSWORDS, 'trust'].includes(rule.method) &&
-        !rule.options.some((one) => one.startsWith('clientcert='));
-      if (match !== false && !admits)
-        return { line: rule.line, login: `${login.user} from ${login.address}` };
-      if (match === true) break;
-    }
+  const facts = {
+    isMember: (role: string, group: string) => groups && groups.get(role)?.includes(group) === true,
+  };
+  const admitsLocally = (rule: ParsedRule): boolean =>
+    rule.method === 'trust' ||
+    (rule.method === 'peer' &&
+      (rule.options.length === 0 ? userInfo().username === local.user : rule.options[0] === 'map=pgcm')) ||
+    (acceptsPassword(rule) && (local.password ?? '') !== '');
+  const own: RuleLogin = { user: local.user, database: 'postgres', address: '', isLocal: true };
+  for (const login of [own, ...remote]) {
+    const admits = login === own ? admitsLocally : acceptsPassword;
+    const found = deciders(rules, login, facts).find((rule) => rule !== undefined && !admits(rule));
+    const origin = login === own ? 'on the local socket' : `from ${login.address}`;
+    if (found !== undefined) return { line: found.line, login: `${login.user} ${origin}` };
   }
   return undefined;
 }
 
-function resolved(name: string, user: string, groups: OwnLogins['groups']): readonly string[] {
-  if (!name.startsWith('+') || groups === undefined) return [name];
-  return groups.get(user)?.includes(name.slice(1)) === true ? [user] : [];
-}
-
 /** For `unknownNames`. */
 export const KNOWN_NAMES = `
-  SELECT ARRAY(SELECT rolname::text FROM pg_roles) AS roles, ARRAY(SELECT datname::text FROM pg_database) AS databases`;
+  SELECT ARRAY(SELECT rolname::text FROM pg_roles) AS roles, ARRAY(SELECT datname::text FROM pg_database) AS databases,
+    current_setting('server_version_num')::int >= 160000 AS has_patterns`;
 
 const DATABASE_WORDS = ['all', 'sameuser', 'samerole', 'samegroup', 'replication'];
 
@@ -142,10 +132,12 @@ const LONGEST_WARNING = 200;
 export function unknownNames(rules: readonly ParsedRule[], known: Row | undefined): readonly string[] {
   if (known === undefined) return [];
   const { roles, databases } = z.object({ roles: names, databases: names }).parse(known);
+  const hasPatterns = known['has_patterns'] !== false;
   const missing = (kind: string, used: readonly string[], existing: readonly string[]): readonly string[] =>
-    [...new Set(used)].flatMap((name) =>
-      name.startsWith('/') || existing.includes(name) ? [] : `${kind} ${quote(name, 63)}`,
-    );
+    [...new Set(used.map(nameOf)).difference(new Set(existing))].flatMap((name) => {
+      if (!name.startsWith('/')) return `${kind} ${quote(name, 63)}`;
+      return hasPatterns ? [] : `${kind} ${quote(name, 63)} (a pattern needs PostgreSQL 16)`;
+    });
   const users = rules.flatMap((rule) => rule.users.map((name) => name.replace(/^\+/, '')));
   const all = [
     ...missing('role', users, [...roles, 'all']),

@@ -1,4 +1,6 @@
 import { dirname, join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import type { RemoteLogin } from '../../../domain/checks/checkup.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { changedNames } from '../../../domain/operations/spec-changes.js';
 import type {
@@ -33,6 +35,7 @@ import {
   edit,
   mainFileOf,
   read,
+  rulesIn,
   storedSettings,
   withRules,
   writeSettingsFile,
@@ -81,12 +84,25 @@ export class PostgresConfigurator implements Configurator {
     let isChanged = await writeSettingsFile(this.#options, wanted);
     try {
       const hbaFile = await this.#findHbaFile(signal);
-      if (await edit(hbaFile, (text, newline) => withRules(text, wanted.hba.map(withHostRoles), newline)))
-        isChanged = true;
+      const rules = wanted.hba.map(withHostRoles);
+      if (!isChanged && (await this.#isBeingPrepared(hbaFile, rules, signal))) return;
+      if (await edit(hbaFile, (text, newline) => withRules(text, rules, newline))) isChanged = true;
     } finally {
       // A signal needs no login, so it also takes back a rule that has locked pgcm out.
       if (isChanged) await signalReload(this.#options.dataDirectory);
     }
+  }
+
+  /**
+   * Whether the administrator has put a line above the rules, and has not reloaded yet. Moving them back to the top takes a
+   * reload, which would bring that edit into effect.
+   */
+  async #isBeingPrepared(hbaFile: string, rules: readonly string[], signal: AbortSignal): Promise<boolean> {
+    const { text, newline } = editable(await read(hbaFile));
+    if (withRules(text, rules, newline) === text || !isDeepStrictEqual(rulesIn(text), rules)) return false;
+    const sql = `SELECT change > pg_conf_load_time() AS is_later FROM pg_stat_file(current_setting('hba_file'))`;
+    const [row] = await queryOnce(this.#options.local, sql, signal).catch(() => []);
+    return row?.['is_later'] === true;
   }
 
   async check(given: Configuration, addresses: readonly string[], signal: AbortSignal): Promise<Checked> {
@@ -172,10 +188,14 @@ export class PostgresConfigurator implements Configurator {
       this.#options.local,
       `WITH RECURSIVE groups (role, oid) AS (
          SELECT rolname, oid FROM pg_roles WHERE rolname IN (${roles})
-         UNION SELECT role, roleid FROM groups JOIN pg_auth_members ON member = groups.oid)
+         UNION SELECT role, roleid FROM groups JOIN pg_auth_members ON member = groups.oid
+       ), sessions AS (
+         SELECT CASE WHEN usename ~ '${HOST_ROLE.source}' THEN '${PROXY_ROLE}' ELSE usename END AS login, host(client_addr) AS address, ssl
+         FROM pg_stat_activity JOIN pg_stat_ssl USING (pid) WHERE client_addr IS NOT NULL)
        SELECT role::text, array_agg(pg_get_userbyid(oid)::text) AS groups,
-              ARRAY(SELECT DISTINCT host(client_addr) FROM pg_stat_activity
-                    WHERE (usename = role OR role = '${PROXY_ROLE}' AND usename ~ '${HOST_ROLE.source}') AND client_addr IS NOT NULL) AS hosts
+              current_setting('ssl')::bool AS has_tls,
+              ARRAY(SELECT DISTINCT address FROM sessions WHERE login = role) AS hosts,
+              EXISTS (SELECT FROM sessions WHERE login = role AND NOT ssl) AS has_plain
        FROM groups GROUP BY role`,
       signal,
     ).catch(() => undefined);
@@ -189,9 +209,15 @@ export class PostgresConfigurator implements Configurator {
       ),
       ...proxies.map((address) => ({ user: PROXY_ROLE, database: 'postgres', address })),
     ];
+    // pgcm uses TLS wherever the server offers it, unless a host's own options say otherwise. Its sessions show that.
+    const usesTls = ({ user }: RemoteLogin): boolean | undefined => {
+      const row = rows?.find(({ role }) => role === user);
+      if (row?.['has_tls'] !== true) return row && false;
+      return row['has_plain'] === true ? undefined : true;
+    };
     return {
       local,
-      remote,
+      remote: remote.map((login) => ({ ...login, usesTls: usesTls(login) })),
       groups: rows && new Map(rows.map((row) => [textOf(row['role']), listIn(row, 'groups')])),
     };
   }

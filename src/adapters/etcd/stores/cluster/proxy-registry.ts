@@ -15,6 +15,7 @@ import type { KeyValue } from '../../client/kv.js';
 import { LeasedRegistration } from '../../client/registration.js';
 import { follow, type ReadOptions } from '../../client/watch.js';
 import {
+  choice,
   count,
   date,
   duration,
@@ -224,6 +225,19 @@ export const proxyState = new StoredRecord<ProxyState>(
       logins_revision: count(
         'The last change of a password by `pgcm database` that all its PgBouncers have read. Absent if there is none.',
       ).optional(),
+      client_copy: sparse({
+        mode: choice(
+          ['told', 'rounds', 'none'],
+          '`told` if the proxy watches `/pgcm/cluster/changes/clients`, `rounds` if it only copies regularly, `none` if it copies nothing.',
+        ),
+        change: text(
+          32,
+          'The revision of that key after which all its PgBouncers have loaded a copy.',
+        ).optional(),
+        error: text(500, 'Why they may be outdated. Absent if they are not.').optional(),
+      })
+        .optional()
+        .meta({ description: 'The copy of the roles and rules. Absent in release 0.7.0.' }),
       shut_out: list(
         object({
           name: text(256, 'The role or the database.'),

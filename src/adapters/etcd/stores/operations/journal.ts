@@ -10,6 +10,9 @@ import { follow, type FollowOptions } from '../../client/watch.js';
 const MOST_ENTRIES = 200;
 const MOST_VERSIONS = 50;
 
+/** Each member regularly copies the whole history, so large specs have fewer versions. */
+const MOST_VERSION_BYTES = 5_000_000;
+
 /** etcd allows at most 128 operations in a transaction. */
 const MOST_DELETIONS = 20;
 
@@ -46,13 +49,9 @@ export class EtcdJournal implements Journal {
   }
 
   addVersion(version: SpecVersion, signal: AbortSignal): Promise<void> {
-    return this.#add(
-      journalKeys.specs,
-      String(version.spec.revision),
-      specVersion.stored(version),
-      MOST_VERSIONS,
-      signal,
-    );
+    const value = specVersion.stored(version);
+    const most = Math.min(MOST_VERSIONS, Math.floor(MOST_VERSION_BYTES / value.length));
+    return this.#add(journalKeys.specs, String(version.spec.revision), value, most, signal);
   }
 
   versions(signal: AbortSignal): Promise<readonly SpecVersion[]> {

@@ -35,7 +35,7 @@ import { textFromStore } from '../stored-texts.js';
 import { decrypted, privateText, textOrPrivate } from './private-text.js';
 
 /** Every member reads the spec at each change in etcd, so it must stay small. */
-export const MAX_SPEC_BYTES = 100_000;
+const MAX_SPEC_BYTES = 700_000;
 
 const name = z.string().regex(MEMBER_NAME);
 const names = (description: string): z.ZodType<readonly string[], readonly string[]> =>

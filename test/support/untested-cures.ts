@@ -50,7 +50,7 @@ export const untestedCures: Readonly<Record<string, readonly string[]>> = {
     member-being-repaired member-postgres-unusable member-report-outdated member-without-wal move-not-verified
     no-standby-promotable node-postgres-unhealthy operation-is-running pacemaker-constraints-block
     pacemaker-may-move-back pacemaker-refuses-move pgcm-builds-differ pool-locked-by-replay pools-not-loaded
-    primary-is-only-member program-not-copied replay-backlog slots-not-searched spare-standby-broken
+    primary-is-only-member program-not-copied replay-backlog rules-not-copied slots-not-searched spare-standby-broken
     spool-fails spool-waits target-ignores-reloads target-is-primary target-unfit target-unknown
     unlogged-not-searched voter-host-down voter-stalled voters-not-reached webhook-fails`),
   'it needs Pacemaker': codes(`

@@ -5,7 +5,7 @@ import { wraparoundFindings } from '../horizon.js';
 import { isSameName } from '../absence.js';
 import { memberFindings, membersOf } from '../members.js';
 import { isOfSwitchover, primaryNode, topologyOf, valueOf, type Facts } from '../observe.js';
-import { accessFindings } from './access.js';
+import { accessFindings, outdatedRuleFindings } from './access.js';
 import { badBackupFindings, badPageFindings } from './bad-pages.js';
 import { checkupFindings, isSlowToPromote, uncheckedFindings } from './checkups.js';
 import { carriedSessionFindings, relayFindings } from '../relay/findings.js';
@@ -184,6 +184,7 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     ...absentAddressFindings(facts),
     ...healthCheckFindings(facts),
     ...poolFindings(facts),
+    ...outdatedRuleFindings(facts),
     ...poolWaitFindings(facts).map(ofProxy),
     ...oldBouncerFindings(facts),
     ...packetRuleFindings(facts),

@@ -91,6 +91,12 @@ export const proxiesGroup = {
       cure: 'Follow the advice in the finding.',
       see: ['connect.md#connections-to-postgresql'],
     },
+    'rules-outdated': {
+      means: "A host cannot copy the primary's access rules and roles, or a PgBouncer does not load them.",
+      risk: 'Its endpoints may admit a client that a new rule refuses, and refuse a new role.',
+      cure: 'Remove the cause that the finding names. The host tries again every 5 s.',
+      see: ['security.md#pg_hbaconf-and-pgbouncer'],
+    },
     'connections-used': {
       means: '90% of `max_connections` are in use. It is a problem if the primary refuses clients.',
       risk: 'New connections fail.',

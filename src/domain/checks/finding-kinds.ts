@@ -157,6 +157,7 @@ export const findingKinds = {
   'bouncer-saturated': { status: 'note' },
   'template-differs': { status: 'note' },
   'pools-not-applied': { status: 'problem', alert: 'warning', harms: 'spare', follows: ['bouncer-silent', 'stale-proxy', 'endpoint-broken'], planned: true },
+  'rules-outdated': { status: 'problem', alert: 'warning', harms: 'spare', follows: [PRIMARY, 'config-error', 'logins-fail', 'bouncer-silent', 'stale-proxy', 'endpoint-broken'], planned: true },
   'connections-used': { status: 'problem', alert: 'critical', harms: 'clients' },
   'pools-too-large': { status: 'note' },
   'login-closed': { status: 'note', switchover: 'notice' },

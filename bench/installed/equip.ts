@@ -20,6 +20,10 @@ export async function equip(hosts: Hosts): Promise<string> {
   await hosts.check(clientHost, prepare, { timeoutMs: 300_000 });
   for (const name of ['load-main', 'prober-main', 'handover-main', 'crowd-main'])
     await copyProgram(hosts, name, clientHost, `${PROGRAMS}/${name}.js`);
+  // Some benchmarks give the role app further databases.
+  await hosts.check('pg01', `pgcm config set hba='hostssl all app all scram-sha-256'`, {
+    timeoutMs: 300_000,
+  });
   // Only the certificate of a database host may watch every key, and move etcd's leader.
   for (const file of ['ca.crt', 'host.crt', 'host.key']) {
     const input = await hosts.check('pg01', `cat /etc/pgcm/tls/${file}`);

@@ -43,7 +43,7 @@ describe('backups of installed hosts in S3', () => {
   async function tightenAccess(): Promise<void> {
     const primary = await primaryOf(hosts);
     await pgcm('config set sync-mode=strict');
-    const rules = 'host template1 app all reject\\nhost all pgcm_proxy 10.0.0.5/32 reject';
+    const rules = 'hostnossl app app 127.0.0.1/32 reject\\nhost all pgcm_proxy 10.0.0.5/32 reject';
     await hosts.check(primary, `sed -i '1i ${rules}' ${await asPostgres(primary, 'show hba_file')}`);
     await asPostgres(primary, 'select pg_reload_conf()');
     await hosts.check(
@@ -169,6 +169,7 @@ describe('backups of installed hosts in S3', () => {
           )
         ).stderr;
       assert.equal(await login('port=5432 dbname=app'), '');
+      assert.match(await login('port=5432 dbname=app sslmode=disable'), /pg_hba.conf rejects/);
       assert.match(await login('port=5432 dbname=template1'), /pg_hba.conf rejects/);
       assert.match(await login('port=6432 dbname=app sslmode=disable'), /SSL required/);
     }

@@ -56,7 +56,11 @@ describe(`real drivers, on Debian ${release}`, () => {
     for (const name of [busyDatabase('default'), busyDatabase('pooled'), 'tenants'])
       await createDatabase(name);
     const modes = ['app', busyDatabase('pooled')].map((name) => `database.${name}.pool-mode=transaction`);
-    await hosts.check('pg01', `pgcm config set ${modes.join(' ')}`, patient);
+    await hosts.check(
+      'pg01',
+      `pgcm config set ${modes.join(' ')} hba='hostssl all app all scram-sha-256'`,
+      patient,
+    );
     for (const name of ['app', busyDatabase('default'), busyDatabase('pooled'), 'tenants'])
       await ask(name, TABLES);
   });

@@ -37,7 +37,7 @@ before(async () => {
   hosts = await bootReadmeCluster('t-routine');
   await hosts.check(
     'pg01',
-    `pgcm config set ${SETTINGS.join(' ')} --restart && chown postgres /mnt/shared &&
+    `pgcm config set ${SETTINGS.join(' ')} hba='hostssl all app all scram-sha-256' --restart && chown postgres /mnt/shared &&
      pgcm backup setup /mnt/shared --verify-every 0 && pgcm backup now`,
     patient,
   );

@@ -30,6 +30,8 @@ export async function checkRules(hosts: Hosts): Promise<void> {
     );
     assert.equal(status, 3);
     assert.match(stdout, /logs in as pgcm_proxy from 10\.0\.0\.4/);
+    // pgcm's own logins use TLS.
+    await pgcm(hosts, `config set hba='hostnossl all all all reject' --dry-run`);
     const dryRun = (...rules: string[]): Promise<string> =>
       pgcm(hosts, `config set ${rules.map((rule) => `hba='${rule}'`).join(' ')} --dry-run`);
     for (const type of ['host', 'hostssl'])

@@ -71,6 +71,7 @@ export async function addAndRotate(hosts: Hosts, test: TestContext): Promise<voi
       ['pay_app', 'cart'],
       ['cart_app', 'pay'],
       ['cart_app', 'app'],
+      ['cart_app', 'postgres'],
     ] as const) {
       const { stderr } = await psql(hosts, 'app1', uris.get(role)?.replace(/[^/]+$/, database), 'SELECT');
       assert.match(stderr, /rejected|permission denied/);

@@ -270,7 +270,8 @@ export const allRecords: readonly RecordEntry[] = [
   {
     title: 'A version of the spec',
     where: '/pgcm/journal/specs/REVISION',
-    about: 'pgcm keeps the newest 50. `pgcm config history --json` prints a list named `versions`.',
+    about:
+      'pgcm keeps the newest 50, or as many as fit into 5 MB. `pgcm config history --json` prints a list named `versions`.',
     record: specVersion,
   },
   {
@@ -432,7 +433,7 @@ of this key. pgsql-cluster-manager uses it too.
 The key \`/pgcm/cluster/maintenance\` is not JSON either. It exists only while maintenance mode is on. Its value is the time
 at which you ran \`pgcm maintenance on\`.
 
-The keys below \`/pgcm/cluster/changes/\` are written whenever maintenance mode or a request to move the primary changes.
+The keys below \`/pgcm/cluster/changes/\` are written whenever maintenance mode or a request to move the primary changes, or a command has changed roles or rules.
 Their revisions keep a delayed write from undoing a later one. The field \`withdrawn\` names the last switchover that has
 withdrawn its request, so that it cannot make another. The key \`access\` there is written when etcd gets a member or a user.
 

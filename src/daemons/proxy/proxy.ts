@@ -22,6 +22,7 @@ import { HarmCheck } from '../../adapters/pgbouncer/loading/harm-check.js';
 import { bouncerNeeds } from './bouncer-needs.js';
 import { refusalSource } from './refusals.js';
 import { clientAnswers } from './client-answers.js';
+import { followClientChanges } from '../../adapters/etcd/stores/cluster/client-changes.js';
 import { certificates, isOwnEtcd, followOptions, openEtcd, postgresTls, runDaemon } from '../parts.js';
 import { clientList, loginSource } from './clients.js';
 import { detourFeed } from './detours.js';
@@ -127,6 +128,7 @@ export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal,
       tls: toPostgres,
       probe,
       bouncers: [...writing, ...(endpoints.readOnly ? [endpoints.readOnly.bouncer] : [])],
+      changes: (onChange, on) => followClientChanges(etcd, { ...followOptions(config), log }, onChange, on),
     }),
     logins: probe && loginSource(config, toPostgres, probe),
     refusals: probe && refusalSource(config, probe),

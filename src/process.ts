@@ -19,6 +19,10 @@ function output(stream: NodeJS.WriteStream & { readonly fd: number }): CommandOu
       const file = fstatSync(stream.fd);
       if (file.isFile() && [0, file.uid].includes(process.getuid?.() ?? 0)) fchmodSync(stream.fd, 0o600);
     },
+    isEmptyFile() {
+      const file = fstatSync(stream.fd);
+      return file.isFile() && file.size === 0;
+    },
   };
   stream.on('error', (error: NodeJS.ErrnoException) => {
     // Two errors are harmless. EPIPE: the reader has exited, as in `pgcm show-config | head`. EIO: the terminal was

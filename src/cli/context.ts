@@ -15,6 +15,8 @@ export interface CommandOutput {
   readonly terminal?: Terminal | undefined;
   /** If the output goes to a file of this user, lets nobody else read it. */
   readonly makePrivate?: (() => void) | undefined;
+  /** Whether the output goes to an empty file, as after the shell's `>`. */
+  readonly isEmptyFile?: (() => boolean) | undefined;
 }
 
 /** The values that every pgcm command receives when it starts. */

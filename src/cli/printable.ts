@@ -12,6 +12,7 @@ export function printable(output: CommandOutput): CommandOutput {
     isTerminal: output.isTerminal,
     terminal: output.terminal,
     makePrivate: output.makePrivate,
+    isEmptyFile: output.isEmptyFile,
   };
 }
 

@@ -1,12 +1,24 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import {
+  closeSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { readKit } from '../../src/cli/backup/kit.js';
 import { isScramHashOf } from '../../src/util/crypto/scram.js';
 import { eventually } from '../support/eventually.js';
 import { NativeCluster } from './native-cluster.js';
-import type { NativeMember } from './native-member.js';
+import { spawnPgcm, type NativeMember } from './native-member.js';
 import { becomeServerUser, serverFolder } from './server-process.js';
 
 becomeServerUser();
@@ -43,7 +55,7 @@ describe('backups with the default settings', () => {
   }
 
   before(async () => {
-    for (const name of ['plain', 'first', 'second']) mkdirSync(at(name));
+    for (const name of ['plain', 'first', 'interrupted', 'last', 'second']) mkdirSync(at(name));
     cluster = await NativeCluster.prepare();
     host = await cluster.create();
     await cluster.primary();
@@ -62,6 +74,36 @@ describe('backups with the default settings', () => {
     assert.match(await pgcm(3, 'backup', 'setup', at('plain')), /--encrypt=false/);
   });
 
+  it('have written the kit if the setup is interrupted, and leave none for a repository that was never used', async () => {
+    const earlier = handed();
+    await pgcm(3, 'backup', 'setup', at('plain/backup/pgcm/backup.info'));
+    await pgcm(0, 'backup', 'setup', at('interrupted'), '--dry-run');
+    assert.deepEqual(handed(), earlier);
+
+    const child = spawnPgcm(['backup', 'setup', at('interrupted'), '--config-file', host.configFile], host);
+    child.stdout.on(
+      'data',
+      (text: Buffer) => /testing the repository/i.test(String(text)) && child.kill('SIGKILL'),
+    );
+    assert.deepEqual(await once(child, 'close'), [null, 'SIGKILL']);
+    const file = join(host.folder, handed().find((name) => !earlier.includes(name)) ?? assert.fail());
+    const written = readFileSync(file, 'utf8');
+    await eventually(async () => (await host.pgcm('backup', 'kit')).stdout === written, patiently);
+    await eventually(async () => (await host.pgcm('backup', 'setup', '--dry-run')).status === 0, patiently);
+
+    rmSync(file);
+    assert.ok((await pgcm(0, 'backup', 'setup', at('interrupted'))).includes(file));
+    assert.equal(readFileSync(file, 'utf8'), written);
+
+    // A move is refused while the old kit cannot be written, and writes it otherwise.
+    rmSync(file);
+    mkdirSync(file);
+    await pgcm(3, 'backup', 'setup', at('second'));
+    renameSync(file, at('obstacle'));
+    assert.ok((await pgcm(0, 'backup', 'setup', at('last'))).includes(file));
+    assert.equal(readFileSync(file, 'utf8'), written);
+  });
+
   it('hand over their kit, with a note until it is stored', async () => {
     const earlier = handed();
     const said = await pgcm(0, 'backup', 'setup', at('second'));
@@ -74,7 +116,16 @@ describe('backups with the default settings', () => {
     );
     assert.equal(await pgcm(0, 'backup', 'kit'), kit);
     await pgcm(0, 'backup', 'setup', '--keep-backups', '4');
-    assert.equal(await isNoted(), true);
+    const output = openSync(at('no-kit.json'), 'w');
+    const args = [host.program, 'backup', 'kit', '--stored', '--config-file', host.configFile];
+    const env = { PATH: host.path, HOME: host.folder };
+    const { status } = spawnSync(process.execPath, args, {
+      stdio: ['ignore', output, 'pipe'],
+      env,
+      cwd: '/',
+    });
+    closeSync(output);
+    assert.deepEqual([status, await isNoted(), statSync(file).isFile()], [3, true, true]);
     await pgcm(0, 'backup', 'kit', '--stored');
     assert.deepEqual([await isNoted(), handed()], [false, earlier]);
   });

@@ -1,19 +1,16 @@
 import { createHash } from 'node:crypto';
-import { getuid } from 'node:process';
 import { describePolicy, type BackupPolicy, type Repository } from '../../domain/backup/backup.js';
 import { expiryHold } from '../../domain/backup/backup-retention.js';
 import { newsOf } from '../../domain/backup/backup-schedule.js';
-import { describeError, PgcmError } from '../../domain/errors.js';
+import { PgcmError } from '../../domain/errors.js';
 import { oneLine } from '../../domain/one-line.js';
 import { unfinished, proposalIn, type Operation } from '../../domain/operations/operation.js';
 import { EMPTY_SPEC, without, type Spec } from '../../domain/operations/spec.js';
-import { currentSecrets } from '../../setup/follow-version.js';
-import { System } from '../../setup/system.js';
-import { writeDurably } from '../../util/files/durable-write.js';
 import { removeFile } from '../../util/files/folders.js';
 import { ask, lineOf, watchJobs } from './ask.js';
 import { outstandingJob } from './wait.js';
-import { handedKit, kitText } from './kit.js';
+import { handOver, kitOf, saveFormerKit } from './hand-over.js';
+import { handedKit } from './kit.js';
 import { listJson, listText } from './list.js';
 import { scheduleOf } from './policy.js';
 import { passphraseOf, repositoryOf } from './repository.js';
@@ -113,8 +110,16 @@ async function setup(given: Given): Promise<number> {
   say(
     `Backups ${oneLine(describePolicy(backup))}.\nThe repository is ${isEncrypted ? '' : 'not '}encrypted.\n`,
   );
+  // The operation goes on if this command is interrupted, so the kits come first.
+  const isReal = !config['dry-run'];
+  const keepsPassphrase = before !== undefined && passphraseOf(before) === passphraseOf(repository);
+  if (isReal && spec.backup?.isKitUnconfirmed === true && !keepsPassphrase)
+    say(await saveFormerKit(store, spec.backup, signal));
+  const isKitDue = isReal && (repository !== before || isKitUnconfirmed === true);
+  const handed = isKitDue ? await handOver(repository, backup, signal) : undefined;
+  if (handed !== undefined) say(handed.notice);
   await store.putRepository(repository, signal);
-  if (isEncrypted && repository !== before && earlier.attempted === undefined && !config['dry-run'])
+  if (isEncrypted && repository !== before && earlier.attempted === undefined && isReal)
     await store.putRepository({ ...repository, id: attemptId(location) }, signal);
   const status = await request(context, given, {
     kind: 'backup-setup',
@@ -127,22 +132,21 @@ async function setup(given: Given): Promise<number> {
   });
   const after = await given.coordination.read(signal);
   const isStored = after.spec?.backup?.repository === repository.id;
-  const mayBePrepared =
-    earlier.attempted !== undefined || after.operations?.some((one) => hasPrepared(one, repository));
-  const wanted = [after.spec, ...unfinished(after.operations).map(proposalIn)];
-  await store.keepOnly(
-    [
-      ...wanted.flatMap((one) => one?.backup?.repository ?? []),
-      ...(mayBePrepared && !isStored ? [attemptId(location)] : []),
-    ],
-    signal,
+  const isPrepared = after.operations?.some((one) => hasPrepared(one, repository)) === true;
+  const mayBePrepared = earlier.attempted !== undefined || isPrepared;
+  const wanted = [after.spec, ...unfinished(after.operations).map(proposalIn)].flatMap(
+    (one) => one?.backup?.repository ?? [],
   );
+  await store.keepOnly([...wanted, ...(mayBePrepared && !isStored ? [attemptId(location)] : [])], signal);
+  if (isKitDue && repository !== before && !isPrepared && !wanted.includes(repository.id)) {
+    await removeFile(handedKit(backup));
+    say('The repository was not used, so its kit is deleted.\n');
+  }
   const hold = expiryHold(after);
   if (status === 0 && hold !== undefined) say(`Note: ${hold.text}\n`);
-  if (isStored && repository !== before) {
-    if (status === 0) say('\nThe first backup begins now. To watch it, run: pgcm backup list\n');
-    say(await handOver(repository, backup, signal));
-  }
+  if (isStored && repository !== before && status === 0)
+    say('\nThe first backup begins now. To watch it, run: pgcm backup list\n');
+  if (isStored && handed !== undefined) say(handed.advice);
   return status;
 }
 
@@ -154,27 +158,6 @@ const hasPrepared = (one: Operation, { id }: Repository): boolean =>
   !one.isDryRun &&
   proposalIn(one)?.backup?.repository === id &&
   (one.kind !== 'backup-setup' || (one.phase === 'clean' && one.failure === ''));
-
-async function kitOf(repository: Repository, policy: BackupPolicy, signal: AbortSignal): Promise<string> {
-  const secrets = getuid?.() === 0 ? await currentSecrets(new System(signal)) : undefined;
-  return kitText({ repository, policy, secrets });
-}
-
-/** The kit goes into a private file, because the output of a setup ends up in logs. @returns what to do with it */
-async function handOver(repository: Repository, policy: BackupPolicy, signal: AbortSignal): Promise<string> {
-  let first: string;
-  try {
-    await writeDurably(handedKit(policy), await kitOf(repository, policy, signal));
-    first = `Copy this file to a safe place outside these hosts:\n  ${oneLine(handedKit(policy))}`;
-  } catch (error) {
-    first = `pgcm could not write it: ${oneLine(describeError(error))}\nSave it in a safe place outside these hosts:\n  pgcm backup kit > pgcm-kit.json`;
-  }
-  return `
-If all hosts are lost, you need the recovery kit to get the data back. It has the repository's keys and passphrase.
-${first}
-Then run: pgcm backup kit --stored
-`;
-}
 
 async function off(given: Given): Promise<number> {
   const { context, spec } = given;
@@ -267,6 +250,11 @@ async function kit(given: Given): Promise<number> {
 
 async function confirmKit(given: Given, policy: BackupPolicy): Promise<number> {
   const { context, spec } = given;
+  if (context.stdout.isEmptyFile?.() === true)
+    throw new PgcmError(
+      'refused',
+      'with --stored, pgcm prints no kit, so your file is empty. Run pgcm backup kit > pgcm-kit.json, and store that file elsewhere. Then run, without ">": pgcm backup kit --stored',
+    );
   const status =
     policy.isKitUnconfirmed === true
       ? await request(context, given, {

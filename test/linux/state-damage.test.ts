@@ -27,6 +27,7 @@ import { storedLostCommits } from '../../src/operations/recovery/installed.js';
 import { Notices, signNotice } from '../../src/operations/recovery/notices.js';
 import { ownWal } from '../../src/operations/recovery/own-wal.js';
 import { ClusterRecoveryWatch } from '../../src/operations/recovery/recovery-watch.js';
+import { RoleNotes } from '../../src/operations/restore/logins/role-notes.js';
 import { readCloneSource } from '../../src/operations/restore/refresh.js';
 import { firstHostName } from '../../src/setup/host-name.js';
 import { storedHostId } from '../../src/util/files/host-id.js';
@@ -92,6 +93,7 @@ const rows: Record<StateFile, Row> = {
   'exchange.json': { sound: '{}\n', read: () => finishExchange(options).then(() => marks.unfinishedWork(options)) },
   'inheritance.json': { sound: { isClone: true }, read: () => readInheritance(options) },
   'clone-source.json': { sound: { repository: { id: 'r', options: {}, authority: '' }, policy: { keep: '1' } }, read: readCloneSource },
+  'role-notes.json': { sound: { data: 'a', lastCommitAt: '2030-01-01T00:00:00.000Z', differences: [] }, read: () => new RoleNotes(options, 'a').read() },
   upgrade: { sound: 'preparing\n', read: () => marks.upgradeMark(options), assumed: 'converting' },
   'recovery.json': { sound: signNotice(notice, undefined), read: noticeOrWarning },
   'members.json': { sound: ['pg02:8080'], read: askedMembers },

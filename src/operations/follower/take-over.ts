@@ -117,12 +117,16 @@ export class FollowerTakeover {
     const reached = await endOfReplay(server, signal);
     await this.#requireReached(plan, reached, signal);
     const old = siteIn(await files.site(), this.#source);
-    const { target, isAsReplayed } = this.#source;
-    const end = target.kind === 'time' ? target.time : undefined;
-    const last = end !== undefined || isAsReplayed ? recordedAfter(old.site, end) : undefined;
-    const roles = await inheritRoles(options, server, last, signal);
+    const { target, isAsReplayed, isForced } = this.#source;
+    const lastCommitAt = await this.#lastCommitAt();
+    const lastCommit = lastCommitAt === undefined ? undefined : new Date(lastCommitAt);
+    const end = target.kind === 'time' ? target.time : lastCommit;
+    const last = target.kind === 'time' || isAsReplayed ? recordedAfter(old.site, end) : undefined;
+    const roles = await inheritRoles(options, server, last, isForced, signal);
     const notes = [
-      await this.#describeLastCommit(),
+      lastCommitAt === undefined
+        ? 'No commit was replayed after the backup'
+        : `The last commit is from ${lastCommitAt}. Any later commit of the source is missing`,
       ...describeLeftOut(plan, reached),
       ...warnings,
       ...roles.notes,
@@ -251,15 +255,13 @@ export class FollowerTakeover {
   }
 
   /** The log names it only if this start has replayed a commit. */
-  async #describeLastCommit(): Promise<string> {
+  async #lastCommitAt(): Promise<string | undefined> {
     const { files, server } = this.#data;
     const report = await files.report();
     const logged = lastReplayedCommitTime(await server.log());
     const lastCommitAt = logged === undefined ? report?.lastCommitAt : new Date(logged).toISOString();
     await files.saveReport({ problems: [], ...report, lastCommitAt });
-    return lastCommitAt === undefined
-      ? 'No commit was replayed after the backup'
-      : `The last commit is from ${lastCommitAt}. Any later commit of the source is missing`;
+    return lastCommitAt;
   }
 
   /** @returns why the new cluster must not use the repository, if so */

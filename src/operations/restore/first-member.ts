@@ -36,7 +36,7 @@ import { mayCreateData } from '../../domain/permits/old-data.js';
 import { cloneSettings, detachDatabases, detachSettings } from './clone.js';
 import { renewPasswords } from './logins/clone-passwords.js';
 import { inheritRoles } from './logins/first-roles.js';
-import { endOf, recordedAfter } from './logins/present-roles.js';
+import { endOf, lastCommitOf, recordedAfter } from './logins/present-roles.js';
 import type { HostLists } from '../../domain/cluster/host-logins.js';
 import { disableSubscriptions } from './logical.js';
 import { succeedIfSilent } from '../backup/successor.js';
@@ -96,8 +96,12 @@ export async function restoreFirstMember(
     const notes: string[] = [];
     let hostLists: HostLists | undefined;
     const server = async (running: SeparateServer): Promise<void> => {
-      const last = isClone ? undefined : recordedAfter(old.site, endOf(source.target, route.lastAt));
-      const roles = await inheritRoles(options, running, last, signal);
+      const end =
+        endOf(source.target, route.lastAt) ??
+        (await lastCommitOf(running, signal)) ??
+        new Date(Math.min(...route.backups.map(({ endedAt }) => Date.parse(endedAt))));
+      const last = isClone ? undefined : recordedAfter(old.site, end);
+      const roles = await inheritRoles(options, running, last, source.isForced, signal);
       hostLists = roles.hostLists;
       await prepareRoles(options, running, signal);
       notes.push(

@@ -65,6 +65,8 @@ export interface ClusterRestore {
   readonly isForced: boolean;
   /** Only if the repository is that of a clone's source. It gets the running server, and returns warnings. */
   readonly detach?: (server: SeparateServer, signal: AbortSignal) => Promise<readonly string[]>;
+  /** Gets the server that has just ended its replay. */
+  readonly onReplayed?: (server: SeparateServer, signal: AbortSignal) => Promise<void>;
 }
 
 /**
@@ -228,6 +230,7 @@ export class MemberData {
     const route = await this.examine(restore, signal);
     const warnings: string[] = [];
     const use: Build['use'] = async (server, on) => {
+      await restore.onReplayed?.(server, on);
       const closed = await closedDatabases(server, on);
       if (closed.length > 0 && !isForced)
         throw new PgcmError('refused', `${closed.join('. ')}. To go on all the same, add --force`);

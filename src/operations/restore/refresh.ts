@@ -13,6 +13,7 @@ import { detachDatabases } from './clone.js';
 import { renewPasswords } from './logins/clone-passwords.js';
 import { keepRoles } from './logins/keep-roles.js';
 import { ownRoleReader, type PresentRoles } from './logins/present-roles.js';
+import { RoleNotes } from './logins/role-notes.js';
 import { MemberData, type ClusterRestore } from './member-data.js';
 import type { OnProgress } from '../../util/tasks/progress.js';
 
@@ -50,12 +51,11 @@ export function prepareRefresh(
         warnings: [],
       });
       try {
-        await keepRoles(
-          options,
-          { folder: await sideFolder(options, 'restore'), scope: 'logins', read },
-          signal,
-        );
-        return warnings;
+        const { id } = restore;
+        const [folder, notes] = [await sideFolder(options, 'restore'), new RoleNotes(options, id)];
+        const keeping = { id, folder, scope: 'logins', isForced: restore.isForced, notes, read } as const;
+        // A clone's logins always differ from production's, so their names are no news.
+        return [...(await keepRoles(options, keeping, signal)), ...warnings];
       } catch (error) {
         if (!signal.aborted) await data.dropPrepared();
         throw error;

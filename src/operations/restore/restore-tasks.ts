@@ -6,10 +6,18 @@ import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { retry } from '../../util/time/retry.js';
 import { logicalLosses } from './logical.js';
-import type { MemberData } from './member-data.js';
+import type { ClusterRestore, MemberData } from './member-data.js';
 import type { OperationOf } from '../../domain/operations/operation.js';
 import { keepRoles } from './logins/keep-roles.js';
-import { ownRoleReader, presentRoles, type PresentRoles } from './logins/present-roles.js';
+import { requireWholeWal } from './logins/kept-wal.js';
+import {
+  forUndoOf,
+  lastCommitOf,
+  ownRoleReader,
+  presentRoles,
+  type PresentRoles,
+} from './logins/present-roles.js';
+import { describeRoles, fitted, RoleNotes } from './logins/role-notes.js';
 import { prepareRefresh } from './refresh.js';
 import type { OnProgress } from '../../util/tasks/progress.js';
 
@@ -40,25 +48,44 @@ export async function prepareRestore(
       signal,
     );
   const losses = await logicalLosses(options, action === 'undo', signal);
-  const restore = action === 'undo' ? undefined : { id, target: targetFrom(target), record, isForced };
+  // Kept data stays as a cancelled undo has left it, so the next undo needs the same notes.
+  const notes = new RoleNotes(options, action === 'undo' ? target : id);
+  const onReplayed: ClusterRestore['onReplayed'] = async (server, on) =>
+    notes.begin(await lastCommitOf(server, on));
+  const restore =
+    action === 'undo' ? undefined : { id, target: targetFrom(target), record, isForced, onReplayed };
   const folder = await sourceOf(options, operation);
   const isEntitled = async (): Promise<boolean> =>
     requireRecord(await store.read(signal)).record.entitled.has(options.member);
   const readOwn = ownRoleReader(options, () => isEntitled().catch(() => false), signal);
-  const read = async (): Promise<PresentRoles> =>
-    presentRoles(options, await readOwn(), { target: restore?.target, isForced }, signal);
+  const read = async (): Promise<PresentRoles> => {
+    const { lastCommitAt } = await notes.read();
+    const lastCommit = lastCommitAt === undefined ? undefined : new Date(lastCommitAt);
+    const question = { target: restore?.target, lastCommit, isForced };
+    const present = await presentRoles(options, await readOwn(), question, signal);
+    return restore === undefined ? forUndoOf(undoneId(target), present) : present;
+  };
   // This fails now rather than after hours.
   const { warnings } = await read();
   if (isDryRun) {
     await (restore ? data.examine(restore, signal) : data.requireFitting(folder, record.system, signal));
-    return [...losses, ...warnings];
+    return [...warnings, ...losses];
   }
   if (restore === undefined) await data.prove(folder, record.system, signal);
   const prepared = restore === undefined ? [] : await data.prepare(restore, onProgress, signal);
   onProgress("keeping today's passwords and logins");
   try {
-    const ofRoles = await keepRoles(options, { folder, scope: 'roles', read }, signal);
-    return [...new Set([...losses, ...prepared, ...ofRoles])];
+    const check = restore === undefined ? () => requireWholeWal(options, folder, signal) : undefined;
+    const ofRoles = await keepRoles(
+      options,
+      { id, folder, scope: 'roles', isForced, notes, read, check },
+      signal,
+    );
+    return await fitted(
+      options,
+      [...ofRoles, ...describeRoles(...(await notes.read()).differences)],
+      [...losses, ...prepared],
+    );
   } catch (error) {
     // A stop of pgcm aborts this too, and its next start goes on with the prepared data.
     if (restore !== undefined && !signal.aborted) await data.dropPrepared();
@@ -111,6 +138,7 @@ async function writeRecord(
 }
 
 function sourceOf(options: ServerOptions, { action, target = '' }: OperationOf<'restore'>): Promise<string> {
-  const id = target.slice(UNDO.length).replace(/\W/g, '');
-  return sideFolder(options, action === 'undo' ? `kept-${id}` : 'restore');
+  return sideFolder(options, action === 'undo' ? `kept-${undoneId(target)}` : 'restore');
 }
+
+const undoneId = (target: string): string => target.slice(UNDO.length).replace(/\W/g, '');

@@ -36,6 +36,7 @@ export const damageMeanings = {
   // Its defaults would drop the old cluster's restrictions, and take a clone for the cluster itself.
   'inheritance.json': { error: 'If pgcm init --from-backup has not finished, move the data away, and repeat that command. Otherwise run: rm FILE' },
   'clone-source.json': { absent: 'The refresh of the clone is refused, and can be repeated.' },
+  'role-notes.json': { absent: 'A restore that was interrupted may not name the roles that have differed.' },
   upgrade: { assumed: 'A major upgrade has begun to convert the data.' },
   'recovery.json': { error: 'pgcm goes on without it, and gets the notice again from etcd or another member' },
   'members.json': { absent: 'etcd names the members again.' },

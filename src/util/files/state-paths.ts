@@ -35,6 +35,7 @@ export type StateEntry =
   | 'proposed-repository' // the configuration of a repository that is being tried
   | 'clone-source.json' // how to reach the repository of a clone's source, until a refresh has begun
   | 'clone-passwords' // the passwords that pgcm has chosen for the roles of a clone
+  | 'role-notes.json' // the roles in which the data of the last restore has differed
   | 'fetched-segment' // a WAL segment from the archive, for a moment
   | 'inheritance.json' // what a cluster from a backup takes over from the old one
   | 'follower' // the state of a follower, and the socket and the log of its server

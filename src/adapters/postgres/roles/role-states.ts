@@ -72,7 +72,19 @@ export interface RoleDifferences {
   readonly changed: readonly string[];
   readonly created: readonly string[];
   readonly dropped: readonly string[];
+  /** Each is a present role, and in brackets a group of it that no longer exists. */
+  readonly rejoined: readonly string[];
 }
+
+/** A setting of pgcm's superuser. So it reaches each standby, and the repository's record, together with the roles. */
+const KEPT_BY = 'pgcm.roles_kept_by';
+
+/** Notes in the data that the operation with this id has given it the cluster's roles. */
+export const markKept = (session: Session, id: string): Promise<unknown> =>
+  session.query(`ALTER ROLE SESSION_USER SET ${KEPT_BY} = ${quoteText(id)}`);
+
+export const areKeptBy = (roles: readonly RoleState[], id: string): boolean =>
+  roles.some(({ settings }) => settings.some(({ values }) => values.includes(`${KEPT_BY}=${id}`)));
 
 /**
  * What the data gets for a role that it has.
@@ -84,12 +96,14 @@ export type RoleScope = 'roles' | 'logins';
 /**
  * Makes the roles of a writable server those of `wanted`, in one transaction. Roles are matched by name, because two lines
  * of history give the same OID to different roles. After an error, close the session.
+ * @param beforeCommit runs in that transaction
  */
 export async function imposeRoles(
   session: Session,
   wanted: readonly RoleState[],
   scope: RoleScope,
   { local, standbyUser }: Pick<ServerOptions, 'local' | 'standbyUser'>,
+  beforeCommit?: (differences: RoleDifferences) => Promise<void>,
 ): Promise<RoleDifferences> {
   await session.query(`${WRITING.join('')} SET lock_timeout = '10s'`);
   await session.query('BEGIN READ WRITE');
@@ -127,7 +141,17 @@ export async function imposeRoles(
   const dropped = [...found.values()].filter(
     (role) => scope === 'roles' && !present.has(role.name) && !isOwn(role.name),
   );
-  for (const role of dropped) await run(alterations(role, shutOut(role)));
+  const gone = byName(dropped);
+  const rejoined = wanted
+    .filter(({ name }) => hasRights(name))
+    .flatMap(({ name }) => groupsAmong(gone, found.get(name)).map((group) => ({ name, group })));
+  // Such a group passes on only its privileges on objects, because those belong to the data.
+  const reachable = new Set(rejoined.map(({ group }) => group));
+  for (const role of dropped) {
+    if (reachable.has(role.name))
+      await run(role.groups.filter(isDecided).flatMap((one) => revocations(role.name, one)));
+    await run(alterations(role, shutOut(reachable.has(role.name) ? unprivileged(role) : role)));
+  }
 
   for (const { name, groups } of wanted.filter((role) => hasRights(role.name))) {
     const ended = (found.get(name)?.groups ?? []).filter((one) => isDecided(one) && !isAmong(one, groups));
@@ -144,13 +168,29 @@ export async function imposeRoles(
     if (missing.length > 0 && found.has(name)) changed.add(name);
     await run(missing.map((one) => grant(name, one, server?.['is_new'] === true)));
   }
-  await session.query('COMMIT');
-  return {
+  const differences = {
     changed: [...changed].sort(),
     created: wanted.flatMap(({ name }) => (found.has(name) ? [] : name)),
     dropped: dropped.flatMap(({ name, attributes }) => (attributes.includes('LOGIN') ? name : [])),
+    rejoined: rejoined.map(({ name, group }) => `${name} (${group})`),
   };
+  await beforeCommit?.(differences);
+  await session.query('COMMIT');
+  return differences;
 }
+
+/** Those of `groups` that the role is in, directly or through others of them. */
+function groupsAmong(groups: ReadonlyMap<string, RoleState>, role: RoleState | undefined): readonly string[] {
+  const reached = new Set(role === undefined ? [] : [role]);
+  for (const member of reached)
+    for (const group of member.groups.flatMap((one) => groups.get(one.group) ?? [])) reached.add(group);
+  return [...reached].slice(1).map(({ name }) => name);
+}
+
+const unprivileged = (role: RoleState): RoleState => ({
+  ...role,
+  attributes: role.attributes.filter((word) => word === 'INHERIT'),
+});
 
 const byName = (roles: readonly RoleState[]): ReadonlyMap<string, RoleState> =>
   new Map(roles.map((role) => [role.name, role]));

@@ -1,7 +1,7 @@
 import { z } from 'zod';
-import { textOf } from '../../../adapters/postgres/client/connection.js';
+import { textOf, withConnection } from '../../../adapters/postgres/client/connection.js';
 import type { ServerOptions } from '../../../adapters/postgres/options.js';
-import { readRoles, type RoleState } from '../../../adapters/postgres/roles/role-states.js';
+import { imposeRoles, readRoles, type RoleState } from '../../../adapters/postgres/roles/role-states.js';
 import { PRIVILEGED_ROLES } from '../../../adapters/postgres/roles/served-clients.js';
 import {
   HOST_ROLE,
@@ -12,7 +12,8 @@ import {
 } from '../../../domain/cluster/host-logins.js';
 import { unlessThrown } from '../../../util/outcomes.js';
 import type { SeparateServer } from '../separate-server.js';
-import { describeRoles, imposeOn } from './keep-roles.js';
+import { failedRoles } from './keep-roles.js';
+import { describeRoles } from './role-notes.js';
 
 /** The roles of a new cluster that comes from a backup or a follower. */
 
@@ -22,15 +23,26 @@ export interface FirstRoles {
   readonly notes: readonly string[];
 }
 
-/** @param last the old cluster's last roles, if they are newer than the data */
+/**
+ * @param last the old cluster's last roles, if they are newer than the data
+ * @param isForced whether a failure to impose them is only a note
+ */
 export async function inheritRoles(
   options: ServerOptions,
   server: Pick<SeparateServer, 'local' | 'query'>,
   last: readonly RoleState[] | undefined,
+  isForced: boolean,
   signal: AbortSignal,
 ): Promise<FirstRoles> {
   const notes =
-    last === undefined ? [] : describeRoles(await imposeOn(options, server, last, 'roles', signal));
+    last === undefined
+      ? []
+      : await withConnection(server.local, Infinity, signal, (session) =>
+          imposeRoles(session, last, 'roles', options),
+        ).then(describeRoles, (error: unknown) => {
+          signal.throwIfAborted();
+          return failedRoles(options, error, isForced);
+        });
   const roles = last ?? (await readRoles({ query: (sql) => server.query(sql, signal) }));
   const privileged = (await server.query(PRIVILEGED_ROLES, signal)).map(({ name }) => textOf(name));
   const hostLists = listsIn(roles, privileged);

@@ -4,7 +4,7 @@ import { Connection } from '../../../adapters/postgres/client/connection.js';
 import { withAnyConnection } from '../../../adapters/postgres/client/kept-connection.js';
 import { forLongWork } from '../../../adapters/postgres/data/patience.js';
 import type { ServerOptions } from '../../../adapters/postgres/options.js';
-import { readRoles, type RoleState } from '../../../adapters/postgres/roles/role-states.js';
+import { areKeptBy, readRoles, type RoleState } from '../../../adapters/postgres/roles/role-states.js';
 import type { Target } from '../../../domain/backup/restore-target.js';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
@@ -12,6 +12,7 @@ import { monotonic } from '../../../util/time/clock.js';
 import { sleep } from '../../../util/time/deadline.js';
 import { parseSite, SITE_RECORD, type Site } from '../../backup/site-record.js';
 import { findRoute } from '../route.js';
+import type { SeparateServer } from '../separate-server.js';
 
 /** Finds the roles that a cluster has today, so that older data does not bring back a password or a login. */
 
@@ -19,6 +20,8 @@ export interface PresentRoles {
   /** Undefined if nothing newer than the data is known. */
   readonly roles: readonly RoleState[] | undefined;
   readonly warnings: readonly string[];
+  /** Set if the data's own roles may be outdated, and nothing better is known. */
+  readonly areLost?: true;
 }
 
 /**
@@ -36,6 +39,24 @@ export function recordedAfter(
 /** @param lastAt when the archive has last got WAL */
 export const endOf = (target: Target, lastAt: Date): Date | undefined =>
   target.kind === 'time' ? target.time : target.kind === 'end' ? lastAt : undefined;
+
+/** For restored data that runs. Undefined unless this start has replayed a commit. */
+export async function lastCommitOf(
+  server: Pick<SeparateServer, 'query'>,
+  signal: AbortSignal,
+): Promise<Date | undefined> {
+  const sql = 'SELECT 1000 * extract(epoch FROM pg_last_xact_replay_timestamp())::float8 AS at';
+  const at = (await server.query(sql, signal))[0]?.['at'];
+  return typeof at === 'number' ? new Date(at) : undefined;
+}
+
+/** If the restore that is undone has taken the roles back in time, the present ones are older than those of the kept data. */
+export function forUndoOf(id: string, present: PresentRoles): PresentRoles {
+  if (present.roles === undefined || areKeptBy(present.roles, id)) return present;
+  const warning =
+    'passwords and logins return to those of the kept data, because the last restore or undo has not kept them. Repeat any change that you have made to them since';
+  return { roles: undefined, warnings: [warning], areLost: true };
+}
 
 const IS_CURRENT = `SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' UNION ALL SELECT WHERE NOT pg_is_in_recovery()`;
 
@@ -74,9 +95,14 @@ export function ownRoleReader(
   };
 }
 
+export const GO_BACK =
+  'passwords and logins go back with the data. Change or end again those that were changed since';
+
 export interface RoleQuestion {
   /** Undefined for an undo. */
   readonly target: Target | undefined;
+  /** That of the restored data, once it is known. */
+  readonly lastCommit: Date | undefined;
   readonly isForced: boolean;
 }
 
@@ -87,23 +113,17 @@ export interface RoleQuestion {
 export async function presentRoles(
   options: ServerOptions,
   { roles, isCurrent, why }: OwnRoles,
-  { target, isForced }: RoleQuestion,
+  question: RoleQuestion,
   signal: AbortSignal,
 ): Promise<PresentRoles> {
   const { member } = options;
   if (isCurrent) return { roles, warnings: [] };
-  const saved = await savedRoles(new PgBackRest(options), target, signal).catch(() => undefined);
+  const saved = await savedRoles(new PgBackRest(options), question, signal).catch(() => undefined);
   signal.throwIfAborted();
   if (saved !== undefined) return saved;
   if (roles !== undefined)
     return { roles, warnings: [`passwords and logins are those of ${member}, which may be behind`] };
-  if (isForced)
-    return {
-      roles: undefined,
-      warnings: [
-        'passwords and logins go back with the data. Change or end again those that were changed since',
-      ],
-    };
+  if (question.isForced) return { roles: undefined, warnings: [GO_BACK], areLost: true };
   throw new PgcmError(
     'refused',
     `a restore keeps today's passwords and logins, but neither the repository nor ${member} has them: ${why}. To let old passwords and dropped roles work again, add --force`,
@@ -112,7 +132,7 @@ export async function presentRoles(
 
 async function savedRoles(
   tool: PgBackRest,
-  target: Target | undefined,
+  { target, lastCommit }: RoleQuestion,
   signal: AbortSignal,
 ): Promise<PresentRoles | undefined> {
   // While backups are off, nobody renews the record.
@@ -121,7 +141,7 @@ async function savedRoles(
   if (site?.roles === undefined) return undefined;
   const end = target && endOf(target, (await findRoute(tool, { kind: 'end' }, signal)).lastAt);
   return {
-    roles: recordedAfter(site, end),
+    roles: recordedAfter(site, end ?? lastCommit),
     warnings: ["passwords and logins come from the repository, which may lack the primary's last minute"],
   };
 }
@@ -130,20 +150,30 @@ const HOLD = `
   SET idle_in_transaction_session_timeout = '30s'; SET lock_timeout = '5s';
   BEGIN READ WRITE; LOCK pg_authid, pg_auth_members IN SHARE MODE`;
 
+export interface RoleHold extends Pick<Connection, 'destroy'> {
+  /** Begins its 30 s anew. @returns false if it has lapsed, or has never held */
+  renew(): Promise<boolean>;
+}
+
 /**
  * Makes changes of roles wait until this member halts, so that none is acknowledged and then lost. Logins go on. PostgreSQL
  * ends the session after 30 s. On a standby, or behind an open transaction that has changed a role, it holds nothing.
  */
-export async function holdRoles(
-  { local }: ServerOptions,
-  signal: AbortSignal,
-): Promise<Pick<Connection, 'destroy'>> {
+export async function holdRoles({ local }: ServerOptions, signal: AbortSignal): Promise<RoleHold> {
   const connection = Connection.start(local);
-  await connection
-    .withTimeout(signal, async () => {
-      await connection.ready();
-      await connection.query(HOLD);
-    })
-    .catch(() => signal.throwIfAborted());
-  return connection;
+  const succeeds = async (sql: string): Promise<boolean> => {
+    try {
+      await connection.withTimeout(signal, async () => {
+        await connection.ready();
+        await connection.query(sql);
+      });
+      return true;
+    } catch {
+      connection.destroy();
+      signal.throwIfAborted();
+      return false;
+    }
+  };
+  const holds = await succeeds(HOLD);
+  return { destroy: () => connection.destroy(), renew: async () => holds && succeeds('SELECT') };
 }

@@ -7,7 +7,7 @@ import {
   openSync,
   readdirSync,
   readFileSync,
-  renameSync,
+  rmdirSync,
   rmSync,
   statSync,
   writeFileSync,
@@ -99,7 +99,7 @@ describe('backups with the default settings', () => {
     rmSync(file);
     mkdirSync(file);
     await pgcm(3, 'backup', 'setup', at('second'));
-    renameSync(file, at('obstacle'));
+    rmdirSync(file);
     assert.ok((await pgcm(0, 'backup', 'setup', at('last'))).includes(file));
     assert.equal(readFileSync(file, 'utf8'), written);
   });

@@ -128,7 +128,7 @@ export class PgBouncerRenewer implements PoolRenewer {
 
   async #servedPools(signal: AbortSignal): Promise<readonly Omit<KnownPool, 'name'>[]> {
     return (await this.#bouncer.pools(signal))
-      .filter(({ servers = 0 }) => servers > 0)
+      .filter(({ servers }) => servers > 0)
       .map(({ database, user, poolMode }) => ({ database, user, isPooled: poolMode !== 'session' }));
   }
 

@@ -104,10 +104,11 @@ describe(`awkward clients (seed ${seed}), in pauses that move them to another se
       assert.match(pooler.log(), /too many connections for role/);
 
       const random = new Random(seed);
-      for (let done = 0; renews && done < rounds; await delay(random.between(300, 1_100))) {
+      for (let done = 0; renews && done < rounds;) {
         // A new proxy renews the pools before it knows the roles' limits.
         if (done >= rounds / 2) await noteLoginRules(bouncer, serverOf(0));
         done += (await bouncer.renewer.renew(['app'], never)).length;
+        await delay(random.between(300, 1_100));
       }
       for (let round = 1; !renews && round <= rounds; round++) {
         scope = round % 3 === 0 ? ['app', 'crowd_small', 'crowd_shared'] : 'all';

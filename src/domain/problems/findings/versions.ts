@@ -91,7 +91,7 @@ const bouncerHole = (fixed: string, why: string, numbers: readonly number[]): Ba
   hole: numbers.map((number) => `CVE-2026-${number}`),
   update: ({ name, advice, commands }) =>
     name === 'debian'
-      ? `Build pgcm's packages again, copy the new pgbouncer.deb to the host, and run: ${commands.replacePgbouncer}`
+      ? `Build pgcm's packages again, copy PgBouncer's to the host, and run: ${commands.replacePgbouncer}`
       : advice.update.pgbouncer,
 });
 

@@ -34,7 +34,9 @@ const FORCE = byCommand({
   rebuild: 'Proceeds although all commits will wait for this standby, because sync-mode is strict.',
   maintenance: 'Proceeds although all commits will wait for this member, because sync-mode is strict.',
   backup: 'Proceeds although a member is down, or an existing WAL archive will get no more files.',
-  restore: 'Proceeds although a member is down, or a restored database accepts no login.',
+  restore:
+    'Proceeds although a member is down, a restored database accepts no login, or the rows of --table would be published.',
+  salvage: 'With --load, proceeds although the rows would be published.',
   upgrade:
     'Overrides the checks of the pause. With --finish or --back, it leaves out members that are down. With --back, ' +
     'it also accepts a member without disk space for a second copy.',
@@ -219,6 +221,7 @@ export const switchoverOptions = {
       'move-back',
       'certificates',
       'cancel',
+      'salvage',
       ...requesting,
     ],
     ...FORCE,

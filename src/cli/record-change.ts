@@ -3,7 +3,6 @@ import { EtcdJournal } from '../adapters/etcd/stores/operations/journal.js';
 import type { CommandName } from '../config/options/commands.js';
 import { describeError } from '../domain/errors.js';
 import { silentLog } from '../domain/log.js';
-import { requester } from '../util/requester.js';
 import { isAppEtcdUser } from './app-host.js';
 import { connected } from './connected.js';
 import type { CommandContext } from './context.js';
@@ -12,6 +11,7 @@ import type { CommandContext } from './context.js';
 export async function recordChange(
   kind: CommandName,
   text: string,
+  by: string,
   {
     config,
     signal,
@@ -20,7 +20,7 @@ export async function recordChange(
 ): Promise<void> {
   // An application host may not write to the history, and changes only itself.
   if (await isAppEtcdUser(config)) return;
-  const entry = { id: randomUUID(), at: new Date().toISOString(), kind, by: requester(), text };
+  const entry = { id: randomUUID(), at: new Date().toISOString(), kind, by, text };
   try {
     await connected({ config, log: silentLog }, (etcd) =>
       new EtcdJournal(etcd).add({ ...entry, elapsed: undefined, outcome: undefined }, signal),

@@ -6,6 +6,7 @@ import { conductOf } from '../daemons/identity/conduct.js';
 import { describeError, PgcmError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
+import { requester } from '../util/requester.js';
 import { Interrupted } from '../util/tasks/interrupt.js';
 import { loadInSmallHeap } from '../util/small-heap.js';
 import { changeBy } from './changes.js';
@@ -171,9 +172,12 @@ async function runCommand(
     const { guardIdentity } = await import('../daemons/identity/guard.js');
     if (!(await guardIdentity(command, conduct, context))) return 0;
   }
+  // A command may become PostgreSQL's user.
+  const by = requester();
   const status = await start(context);
   const change = status === 0 ? changeBy(command, context) : undefined;
-  if (change !== undefined) await (await import('./record-change.js')).recordChange(command, change, context);
+  if (change !== undefined)
+    await (await import('./record-change.js')).recordChange(command, change, by, context);
   return status;
 }
 

@@ -74,8 +74,9 @@ export async function load(context: Context, options: ServerOptions): Promise<vo
     config.load,
   );
   const room = new Room('the copy', options.member, FOR_RUNNING_MEMBER);
+  const isForced = config.force && context.flags?.has('force') === true;
   const salvaged = await showing(context, (onProgress) =>
-    room.watching(signal, (on) => loadTables({ options, room, onProgress, signal: on }, file)),
+    room.watching(signal, (on) => loadTables({ options, room, isForced, onProgress, signal: on }, file)),
   );
   stdout.write(describeSalvaged(salvaged));
 }

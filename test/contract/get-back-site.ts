@@ -68,7 +68,7 @@ export class ArchivingSite {
     const { repository, live } = this;
     return {
       ...{ options: live.options, repository, own: undefined, target, database, tables: [], scratch: '' },
-      ...{ acceptsFunctions: false, onProgress: () => undefined },
+      ...{ acceptsFunctions: false, isForced: false, onProgress: () => undefined },
       ...more,
     };
   }

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { after, before, describe, it } from 'node:test';
 import { FOR_HOST, Room } from '../../src/adapters/postgres/disk/room.js';
+import { HAS_OWN_LIMIT } from '../../src/adapters/postgres/databases/limits.js';
 import type { ServerOptions } from '../../src/adapters/postgres/options.js';
 import { getDatabaseBack } from '../../src/operations/get-back/database.js';
 import { openOld, type GetBackJob, type Returned } from '../../src/operations/get-back/job.js';
@@ -42,7 +43,11 @@ describe('tables and databases come back from an old server', () => {
     servers = [await startPostgres(), await startPostgres()];
     [old, live] = servers.map((one) => optionsOf(one, one.folder)) as [ServerOptions, ServerOptions];
     for (const { local } of [old, live])
-      psql(local, 'postgres', 'CREATE ROLE owner; CREATE ROLE app; CREATE ROLE other');
+      psql(
+        local,
+        'postgres',
+        'CREATE ROLE owner; CREATE ROLE app; CREATE ROLE other; CREATE ROLE pgcm_proxy',
+      );
   });
   after(() => Promise.all(servers.map((one) => one.stop())));
 
@@ -68,6 +73,7 @@ describe('tables and databases come back from an old server', () => {
     database,
     room: new Room('the restore', 'pg01', FOR_HOST),
     acceptsFunctions: false,
+    isForced: false,
     onProgress: () => undefined,
     signal: new AbortController().signal,
     ...more,
@@ -136,7 +142,17 @@ describe('tables and databases come back from an old server', () => {
     psql(old.local, database, 'GRANT SELECT ON t TO retired; DROP TYPE kinds.unused');
     const original = dumpOf(old.local, database);
     onLive('DROP TABLE t; DROP SCHEMA kinds, public CASCADE');
-    assert.deepEqual(omitted(await restore('t')), ['role: retired']);
+    assert.deepEqual(omitted(await restore('t')).toSorted(), [
+      'added: function kinds.even(integer)',
+      'added: schema kinds',
+      'added: schema public',
+      'added: sequence kinds.numbers',
+      'added: type kinds."both"',
+      'added: type kinds.mood',
+      'added: type kinds.mood[]',
+      'added: type kinds.pair',
+      'role: retired',
+    ]);
     assert.equal(dump(), original);
     assert.equal(onLive(`SELECT rolcanlogin FROM pg_roles WHERE rolname = 'retired'`), 'f');
   });
@@ -284,6 +300,176 @@ describe('tables and databases come back from an old server', () => {
     onLive(asScript(second.swap), 'postgres');
     assert.equal(dump('--create'), original);
     assert.equal(onLive('SELECT count(*) FROM events', 'Shop 1_replaced'), '0');
+  });
+
+  it("the swap keeps today's owner, privileges and row security, and names triggers", async () => {
+    given(`CREATE TABLE t (id serial, who name, pay int); INSERT INTO t (who) VALUES ('app'), ('x');
+      GRANT ALL ON t, t_id_seq TO PUBLIC; GRANT UPDATE (pay) ON t TO app; CREATE POLICY wide ON t USING (true)`);
+    onLive(`REVOKE ALL ON t, t_id_seq FROM PUBLIC, app; ALTER TABLE t OWNER TO other, ENABLE ROW LEVEL SECURITY;
+      GRANT SELECT (who) ON t TO app WITH GRANT OPTION; DROP POLICY wide ON t; CREATE POLICY own ON t FOR SELECT TO app USING (who = current_user)`);
+    const today = dump();
+    onLive(`TRUNCATE t; ALTER TABLE t ADD later int; GRANT SELECT (later) ON t TO app;
+      CREATE TRIGGER same BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()`);
+    const returned = await restore('t');
+    assert.deepEqual(omitted(returned), [
+      'rights: public.t',
+      'trigger: same on public.t',
+      'rights: public.t_id_seq',
+    ]);
+    assert.throws(() => onLive('SET ROLE owner; TABLE public_restored.t'), /permission denied/);
+    onLive(`${asScript(returned.swap)} DROP SCHEMA public_replaced CASCADE`);
+    assert.equal(onLive('SET ROLE app; SELECT who FROM t'), 'app');
+    const lines = (text: string): string[] => text.split('\n').filter((line) => !/^(--|$)/.test(line));
+    assert.deepEqual(lines(dump()), lines(today));
+  });
+
+  it('a policy that the copy cannot have stops the swap', async () => {
+    given('CREATE TABLE t (id int); INSERT INTO t VALUES (1); GRANT SELECT ON t TO app');
+    onLive(
+      'ALTER TABLE t ADD who name, ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON t USING (who = current_user)',
+    );
+    const { swap } = await restore('t');
+    assert.throws(() => onLive(asScript(swap)), /"who"/);
+    assert.equal(onLive('SET ROLE app; SELECT count(*) FROM t'), '0');
+  });
+
+  it('refuses to publish the rows, to add an overload, and to fill the lock table', async () => {
+    given(
+      'CREATE FUNCTION f(int) RETURNS int RETURN 1; CREATE TABLE t (n int DEFAULT f(1)); CREATE TABLE u ()',
+    );
+    onLive('DROP TABLE t, u; DROP FUNCTION f; CREATE FUNCTION f(bigint) RETURNS int RETURN 2');
+    await assert.rejects(restore('t'), { code: 'refused', message: /public\.f\(integer\)/ });
+    psql(
+      old.local,
+      database,
+      `CREATE TABLE many (n int) PARTITION BY LIST (n);
+      SELECT format('CREATE TABLE many_%s PARTITION OF many FOR VALUES IN (%1$s)', n) FROM generate_series(1, 1100) n \\gexec`,
+    );
+    await assert.rejects(restore('many'), { code: 'refused', message: /max_locks_per_transaction/ });
+    psql(old.local, database, 'DROP TABLE many');
+    for (const what of ['TABLES IN SCHEMA public', 'ALL TABLES']) {
+      onLive(`DROP PUBLICATION IF EXISTS feed; CREATE PUBLICATION feed FOR ${what}`);
+      await assert.rejects(restore('u'), { code: 'refused', message: /feed/ });
+    }
+    assert.equal((await getTablesBack(job({ isForced: true }), ['u'])).tables[0]?.restoredAs, 'public.u');
+  });
+
+  it("a dropped table's key to a copy is added by the swap", async () => {
+    const original = given(EVENTS);
+    onLive('DROP TABLE events; TRUNCATE customers');
+    const returned = await restore('events', 'customers');
+    assert.deepEqual(omitted(returned), ['in-swap: foreign key events_customer_fkey on public.events']);
+    onLive(`${asScript(returned.swap)} DROP SCHEMA public_replaced CASCADE`);
+    assert.equal(dump(), original);
+  });
+
+  it("names a materialized view that shows today's rows", async () => {
+    given(
+      'CREATE TABLE a (); CREATE TABLE b (); CREATE MATERIALIZED VIEW ma AS TABLE a; CREATE MATERIALIZED VIEW mb AS TABLE b',
+    );
+    onLive('DROP TABLE a CASCADE; DROP MATERIALIZED VIEW mb');
+    assert.deepEqual(omitted(await restore('a', 'ma', 'mb')), ['refreshed: public.mb']);
+  });
+
+  it('a partition is swapped without a scan, although rows point to it through its parent', async () => {
+    const original =
+      given(`${EVENTS} CREATE TABLE notes (id int, day date, FOREIGN KEY (id, day) REFERENCES events);
+      INSERT INTO notes SELECT id, day FROM events WHERE id = 1`);
+    onLive('DELETE FROM events_2029 WHERE id > 1');
+    const { swap } = await restore('events_2029', 'customers');
+    const scans = `SELECT pg_stat_get_xact_numscans('public.events_2029'::regclass)`;
+    const counted = swap.flatMap((sql) => (sql.includes('ATTACH') ? [scans, sql, scans] : [sql]));
+    const [first, second] = onLive(asScript(counted)).split('\n');
+    assert.equal(second, first);
+    onLive('DROP SCHEMA public_replaced CASCADE');
+    assert.equal(dump(), original);
+  });
+
+  it('names newer partitions, closes dropped ones, and advances a renamed sequence', async () => {
+    given(`${EVENTS} GRANT SELECT ON events_2029 TO app`);
+    onLive(`DROP TABLE events_2029; CREATE TABLE events_rest PARTITION OF events DEFAULT;
+      ALTER SEQUENCE events_id_seq RENAME TO numbers; SELECT setval('numbers', 5000)`);
+    const returned = await restore('events');
+    assert.deepEqual(omitted(returned), ['leaves: public.events_rest', 'rights: public.events_2029']);
+    onLive(asScript(returned.swap));
+    assert.equal(
+      onLive(`SELECT nextval('events_id_seq'), has_table_privilege('app', 'events_2029', 'SELECT')`),
+      '5001|f',
+    );
+  });
+
+  it("a swapped database has today's rights and pgcm's limit, in spite of a session, and of a swap that failed", async (t) => {
+    given('CREATE TABLE t ()', 'shop');
+    psql(
+      old.local,
+      'shop',
+      'ALTER DATABASE shop CONNECTION LIMIT 9; ALTER ROLE pgcm_proxy IN DATABASE shop SET pgcm.connection_limit = 9',
+    );
+    onLive(`ALTER DATABASE shop OWNER TO other; REVOKE ALL ON DATABASE shop FROM PUBLIC; GRANT CONNECT ON DATABASE shop TO app;
+      CREATE SUBSCRIPTION feed CONNECTION 'host=${live.local.socketDir} port=${live.local.port} dbname=none' PUBLICATION p WITH (connect = false);
+      ALTER SUBSCRIPTION feed ENABLE`);
+    const rights = `SELECT datdba::regrole, ARRAY(SELECT unnest(datacl)::text ORDER BY 1) FROM pg_database WHERE datname = 'shop'`;
+    const today = onLive(rights);
+    let visit: Promise<unknown> | undefined;
+    const onProgress = (): void => {
+      if (
+        visit !== undefined ||
+        onLive(`SELECT count(*) FROM pg_database WHERE datname ~ '^pgcm_restoring'`) === '0'
+      )
+        return;
+      visit = servers[1]?.connect(`pgcm_restoring_${process.pid}`).then((client) => {
+        client.on('error', () => undefined);
+        t.after(() => client.end());
+      });
+    };
+    const returned = await getDatabaseBack(job({ onProgress }));
+    await (visit ?? assert.fail());
+    assert.deepEqual(omitted(returned), ['past-rights: shop_restored', 'stays: subscription feed']);
+    const limit = (name: string): string =>
+      onLive(`SELECT datconnlimit, ${HAS_OWN_LIMIT} FROM pg_database d WHERE datname = '${name}'`);
+    assert.equal(limit('shop_restored'), '0|f');
+    const failing = returned.swap.flatMap((sql) => (sql === 'COMMIT' ? ['SELECT 1 / 0', sql] : [sql]));
+    onLive(`\\set ON_ERROR_STOP off\n${asScript(failing)}`, 'postgres');
+    assert.equal(onLive('SELECT subenabled FROM pg_subscription'), 't');
+    onLive(asScript(returned.swap), 'postgres');
+    assert.deepEqual(
+      [
+        onLive(rights),
+        limit('shop'),
+        limit('shop_replaced'),
+        onLive('SELECT subenabled FROM pg_subscription'),
+      ],
+      [today, '9|t', '0|f', 'f'],
+    );
+  });
+
+  it('salvage keeps the owner of a lost table, rounds nothing, and publishes nothing unasked', async () => {
+    given('CREATE TABLE prices (p numeric(5, 1)); INSERT INTO prices VALUES (1.2)');
+    psql(
+      old.local,
+      database,
+      `CREATE ROLE gone; CREATE TABLE a (); CREATE TABLE b (); ALTER TABLE a OWNER TO app; ALTER TABLE b OWNER TO gone`,
+    );
+    onLive(
+      'ALTER TABLE prices ALTER p TYPE numeric(5, 2); UPDATE prices SET p = 1.24; CREATE PUBLICATION feed FOR ALL TABLES',
+    );
+    const parts: Buffer[] = [];
+    const write = (data: Buffer | string): Promise<void> =>
+      Promise.resolve(void parts.push(Buffer.from(data)));
+    using source = await openOld(job(), database);
+    await saveTables(source, ['prices', 'a', 'b'], { write, free: Infinity }, job().onProgress);
+    const load = (isForced: boolean) =>
+      loadTables(job({ isForced }), new SalvageReader(Readable.from(parts), 'rows'));
+    await assert.rejects(load(false), { code: 'refused', message: /feed/ });
+    await load(true);
+    assert.equal(
+      onLive(`SELECT tableowner FROM pg_tables WHERE tablename IN ('a', 'b') ORDER BY tablename`),
+      'app\npostgres',
+    );
+    assert.equal(
+      onLive('TABLE public_salvaged.prices_missing; TABLE public_salvaged.prices_extra'),
+      '1.2\n1.24',
+    );
   });
 
   it('salvage lists lost rows and lost deletions, also of partitions, and notices a damaged file', async () => {

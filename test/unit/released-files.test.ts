@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { mkdir, mkdtemp, realpath, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
 import { describe, it, type TestContext } from 'node:test';
 import { readInheritance } from '../../src/adapters/postgres/data/inheritance.js';
 import { kitText, readKit } from '../../src/cli/backup/kit.js';
@@ -15,6 +16,7 @@ import { choiceOfFollower } from '../../src/setup/init/follower.js';
 import { places } from '../../src/setup/places.js';
 import type { System } from '../../src/setup/system.js';
 import { requireNoSuccessor } from '../../src/operations/backup/successor.js';
+import { SalvageReader } from '../../src/operations/get-back/salvage-file.js';
 import { FollowerFiles } from '../../src/operations/follower/files.js';
 
 async function stateWith(t: TestContext, name: string, text: (state: string) => string): Promise<string> {
@@ -23,6 +25,19 @@ async function stateWith(t: TestContext, name: string, text: (state: string) => 
   await writeFile(join(state, name), text(state));
   return state;
 }
+
+describe('the file of pgcm salvage --save', () => {
+  it('opens whole in format 1', async () => {
+    const header =
+      '{"format":"pgcm-salvage-1","database":"shop","encoding":"UTF8","tables":[{"schema":"public","local":"orders","owner":"shop","bytes":8192,"columns":[{"name":"id","type":"integer"}]}]}';
+    const file = new SalvageReader(
+      Readable.from([Buffer.from(`${header}\n1\n2\n\\. 2 4 2662510020\n`)]),
+      'rows',
+    );
+    assert.deepEqual(await file.header(), JSON.parse(header));
+    assert.equal(Buffer.concat(await Array.fromAsync(file.rows())).toString(), '1\n2\n');
+  });
+});
 
 describe('the files of release 07611097', () => {
   it("a follower's record of format 1 opens", async (t) => {

@@ -17,6 +17,17 @@ const SENTENCES: Readonly<Record<Omission['code'], (object: string) => string>> 
     `The view ${object} was lost too. To get it back, run the command with: --table ${shellWord(object)}`,
   unfinished: (object) => `This is not complete: ${object}.`,
   'follows-old': (object) => `After the swap, the ${object} still refers to the replaced table.`,
+  'in-swap': (object) => `The ${object} needs a copy, so only the swap adds it.`,
+  leaves: (object) => `The copy has no ${object}. The swap sets it aside with its parent, and with its rows.`,
+  stays: (object) => `After the swap, the ${object} stays with the replaced database.`,
+  rights: (object) =>
+    `The rights on ${object} have changed since. The swap gives the copy today's owner, privileges and row security.`,
+  'past-rights': (object) =>
+    `${object} has today's owner and database privileges. The owners, privileges and policies of its tables and other objects are those of the past, so repeat each REVOKE and GRANT since.`,
+  trigger: (object) => `The trigger ${object} was added, changed or dropped since. The swap undoes that.`,
+  added: (object) => `The ${object} was dropped since. The tables need it, so it exists again.`,
+  refreshed: (object) =>
+    `The materialized view ${object} was refreshed, and may show today's data: it reads more than was restored.`,
   unlogged: (object) => `${object} is unlogged, so no backup has its rows.`,
   role: (object) =>
     `The role ${object} was dropped since. It exists again, without a login and without memberships.`,

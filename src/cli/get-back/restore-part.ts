@@ -46,7 +46,8 @@ export async function restorePart(
   const { database } = config;
   const tables = flags?.has('table') === true ? config.table : [];
   const acceptsFunctions = config['accept-functions'] && flags?.has('accept-functions') === true;
-  const wish = { target, database, tables, acceptsFunctions };
+  const isForced = config.force && flags?.has('force') === true;
+  const wish = { target, database, tables, acceptsFunctions, isForced };
   if (target.kind === 'time')
     (config.json ? stderr : stdout).write(`The target is ${targetInWords(target)}.\n`);
   if (config['dry-run']) {

@@ -46,7 +46,7 @@ const LOANS = `
 const FOLDERS = `
   SELECT name, CASE spcname WHEN 'pg_default' THEN 'base' ELSE 'pg_tblspc/' || t.oid END AS folder
   FROM pg_tablespace t, pg_database d, unnest(ARRAY[spcname::text, CASE WHEN t.oid = dattablespace THEN '' END]) name
-  WHERE datname = current_database() AND name IS NOT NULL`;
+  WHERE datname = current_database() AND name IS NOT NULL AND spcname <> 'pg_global'`;
 
 /** Checks the primary's disks, and has them watched. @returns the names of the tablespaces */
 export async function requireRoom(
@@ -62,7 +62,8 @@ export async function requireRoom(
   );
   await room.require([
     ...[...byFolder].map(([folder, all]) => [folder, sumOf(all.map(({ bytes }) => bytes))] as const),
-    [join(dataDirectory, 'pg_wal'), 0],
+    // Indexes and temporary files can lie in any tablespace.
+    ...[...folders.values(), join(dataDirectory, 'pg_wal')].map((folder) => [folder, 0] as const),
   ]);
   return new Set(folders.keys());
 }

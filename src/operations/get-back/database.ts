@@ -16,6 +16,7 @@ import {
   type Omission,
   type Returned,
 } from './job.js';
+import { takeOverDatabase } from './present-rights.js';
 import { OF_USERS, relationsOf } from './relations.js';
 import { reviveRoles } from './rights.js';
 
@@ -27,6 +28,9 @@ const UNFINISHED = 'pgcm_restoring_';
 const CLEAN_UP_LIMIT: Milliseconds = 120_000;
 
 const dropping = (name: string): string => `DROP DATABASE IF EXISTS ${name} WITH (FORCE)`;
+
+const disconnecting = (...names: readonly string[]): string =>
+  `SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname IN (${names.map((name) => literal(name)).join(', ')})`;
 
 /** Drops what a killed command has left. */
 export async function dropUnfinished(cluster: TransferSession): Promise<void> {
@@ -66,7 +70,10 @@ export async function getDatabaseBack(job: GetBackJob): Promise<Returned> {
       all.filter((entry) => entry !== creation && !isProperty(entry)),
     );
     const properties = [ownership.join(';\n'), ...all.filter(isProperty).map(({ sql }) => sql)];
-    const { database, swap } = await cluster.atomically(() =>
+    // A superuser's session, such as that of a monitor, would make the RENAME fail.
+    await cluster.run(`ALTER DATABASE ${name} ALLOW_CONNECTIONS false`);
+    await cluster.run(disconnecting(name));
+    const { database, swap, omissions } = await cluster.atomically(() =>
       publish(cluster, [name, job.database], properties, limit),
     );
     return {
@@ -74,7 +81,7 @@ export async function getDatabaseBack(job: GetBackJob): Promise<Returned> {
       swap,
       tables: [],
       rows: sumOf(built.rows.values()),
-      omissions: [...revived, ...built.omissions],
+      omissions: [...revived, ...built.omissions, ...omissions],
     };
   } catch (error) {
     if (!hasCode(error, 'in-doubt')) await cleanUp(job, name, revived, error);
@@ -143,34 +150,55 @@ async function createLargeObjects(old: TransferSession, cluster: TransferSession
   }
 }
 
-/** A copy stays closed: the access rules of the original do not know its name. */
+const STAYING = `SELECT 'subscription ' || quote_ident(subname) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = $1
+  UNION ALL SELECT 'replication slot ' || slot_name FROM pg_replication_slots WHERE database = $1 ORDER BY 1`;
+
+/**
+ * A copy stays closed: the access rules of the original do not know its name. The properties include pgcm's note of the old
+ * connection limit. So pgcm leaves the limit 0 alone, and knows the old limit as its own.
+ */
 async function publish(
   cluster: TransferSession,
   [built, wanted]: readonly [string, string],
   properties: readonly string[],
   limit: number,
-): Promise<Pick<Returned, 'database' | 'swap'>> {
+): Promise<Pick<Returned, 'database' | 'swap' | 'omissions'>> {
   for (const sql of properties) await cluster.run(sql);
   const taken = new Set(await cluster.list('SELECT datname FROM pg_database'));
   const database = taken.has(wanted) ? unusedName(wanted, 'restored', taken) : wanted;
-  await cluster.run(`ALTER DATABASE ${built} CONNECTION LIMIT ${database === wanted ? limit : 0};
+  await cluster.run(`ALTER DATABASE ${built} ALLOW_CONNECTIONS true CONNECTION LIMIT ${database === wanted ? limit : 0};
     ALTER DATABASE ${built} RENAME TO ${ident(database)}`);
-  if (database === wanted) return { database, swap: [] };
+  if (database === wanted) return { database, swap: [], omissions: [] };
+  // Its former owner could open it.
+  await takeOverDatabase(cluster, [database, wanted]);
+  const staying = await cluster.list(STAYING, wanted);
   const [present, copy, replaced] = await Array.fromAsync(
     [wanted, database, unusedName(wanted, 'replaced', taken)],
     (name) => quoted(cluster, name),
   );
   const swap = [
     `ALTER DATABASE ${present} ALLOW_CONNECTIONS false`,
-    `SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname IN (${literal(wanted)}, ${literal(database)})`,
+    disconnecting(wanted, database),
     'BEGIN',
+    // ALTER SUBSCRIPTION works only inside that database, and would outlast a swap that fails.
+    ...(staying.some((one) => one.startsWith('subscription'))
+      ? [
+          `UPDATE pg_subscription SET subenabled = false WHERE subdbid = (SELECT oid FROM pg_database WHERE datname = ${literal(wanted)})`,
+        ]
+      : []),
     `ALTER DATABASE ${present} RENAME TO ${replaced}`,
     `ALTER DATABASE ${replaced} ALLOW_CONNECTIONS true CONNECTION LIMIT 0`,
     `ALTER DATABASE ${copy} RENAME TO ${present}`,
     `ALTER DATABASE ${present} CONNECTION LIMIT ${limit}`,
     'COMMIT',
+    // If the transaction has failed, this reopens the present database.
+    `ALTER DATABASE ${present} ALLOW_CONNECTIONS true`,
   ];
-  return { database, swap };
+  const omissions: readonly Omission[] = [
+    { code: 'past-rights', object: database },
+    ...staying.map((object) => ({ code: 'stays', object }) as const),
+  ];
+  return { database, swap, omissions };
 }
 
 async function cleanUp(

@@ -8,6 +8,7 @@ import { PgcmError } from '../../domain/errors.js';
 import { NoRoom } from '../../domain/server.js';
 import type { OnProgress } from '../../util/tasks/progress.js';
 import { findRoute, type Own } from '../restore/route.js';
+import { requireUnpublished } from './bystanders.js';
 import { dropUnfinished, getDatabaseBack } from './database.js';
 import { databasesOf, openCluster, requirePrimary, type Returned } from './job.js';
 import { PartialTool, startOldServer, type OldServerWish } from './old-server.js';
@@ -27,6 +28,7 @@ export interface PartWish {
   /** See `inWorkplace`. */
   readonly scratch: string;
   readonly acceptsFunctions: boolean;
+  readonly isForced: boolean;
   readonly onProgress: OnProgress;
 }
 
@@ -79,6 +81,10 @@ async function prepare(
       'refused',
       `the cluster has no database ${quote(database)} for the tables. Check the name, or leave out --table to get all of it back`,
     );
+  if (tables.length > 0 && !wish.isForced) {
+    using inside = await openCluster({ options, signal }, database);
+    await requireUnpublished(inside, []);
+  }
   await requireSandbox(options, signal);
   if (!isDryRun) await dropUnfinished(cluster);
   const tool = new PartialTool(options, folder);

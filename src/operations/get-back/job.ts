@@ -12,6 +12,8 @@ export interface CopyDestination {
   readonly options: ServerOptions;
   /** The caller watches it. */
   readonly room: Room;
+  /** Copies rows although they get published. */
+  readonly isForced: boolean;
   readonly onProgress: OnProgress;
   readonly signal: AbortSignal;
 }
@@ -30,6 +32,14 @@ export interface Omission {
     | 'view' // the same, but it can be restored like a table
     | 'unfinished' // a step after the commit has failed
     | 'follows-old' // after the swap, it still refers to the replaced table
+    | 'in-swap' // it needs a copy, so only the swap adds it
+    | 'leaves' // a newer partition or child, which the swap sets aside
+    | 'stays' // a subscription or a slot of the replaced database
+    | 'rights' // the swap gives the copy those of today
+    | 'past-rights' // those inside a database
+    | 'trigger' // it differs between the copy and the present table
+    | 'added' // the tables need it, and it had been dropped
+    | 'refreshed' // a materialized view that reads today's data
     | 'unlogged'
     | 'role'
     | 'tablespace'

@@ -100,20 +100,32 @@ export async function missingIn<T extends ObjectName>(
 
 /**
  * Adds what the objects need, and the cluster no longer has: schemas, types, functions, sequences and the like.
- * @throws PgcmError `refused` for another table or an extension, which only the administrator may add
+ * @throws PgcmError `refused` for another table, an extension or an overload, which only the administrator may add
  */
 export async function withMissingNeeds(
   old: TransferSession,
   cluster: TransferSession,
   objects: readonly CatalogObject[],
-): Promise<readonly CatalogObject[]> {
+  added: readonly NamedObject[] = [],
+): Promise<{ readonly objects: readonly CatalogObject[]; readonly added: readonly NamedObject[] }> {
   const missing = await missingIn(cluster, await old.rows<NamedObject>(NEEDS, ...parametersOf(objects)));
-  if (missing.length === 0) return objects;
-  for (const { type, identity } of missing) {
+  if (missing.length === 0) return { objects, added };
+  for (const { type, identity, catalog, names } of missing) {
     const gone = `the tables need the ${type} ${identity}, which the cluster no longer has`;
     if (type === 'extension') throw new PgcmError('refused', `${gone}. Create it, and run the command again`);
     if (type === 'table' || type.startsWith('materialized'))
       throw new PgcmError('refused', `${gone}. Name it with another --table`);
+    if ((await cluster.rows(NAMESAKES, catalog, names)).length > 0)
+      throw new PgcmError(
+        'refused',
+        `${gone}. It could take over the calls of another one with that name. Create it yourself, and run the command again. To see its definition, use: pgcm restore --into`,
+      );
   }
-  return withMissingNeeds(old, cluster, await withParts(old, [...objects, ...missing]));
+  return withMissingNeeds(old, cluster, await withParts(old, [...objects, ...missing]), [
+    ...added,
+    ...missing,
+  ]);
 }
+
+const NAMESAKES = `SELECT FROM (SELECT tableoid, pronamespace, proname FROM pg_proc UNION ALL SELECT tableoid, oprnamespace, oprname FROM pg_operator)
+  routines (catalog, schema, name) JOIN pg_namespace n ON n.oid = schema WHERE catalog = $1 AND nspname = ($2::name[])[1] AND name = ($2::name[])[2]`;

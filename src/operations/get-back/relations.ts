@@ -56,6 +56,12 @@ export interface ParentLink {
   readonly owner: string;
   readonly detach: string;
   readonly attach: string;
+  /**
+   * The rows that a partition may have, as a condition. Null below a hash, whose condition has the OID of the old parent, and
+   * below an expression, which the superuser would have to evaluate.
+   */
+  readonly bounds: string | null;
+  readonly childName: string;
 }
 
 export const linksOf = (
@@ -67,9 +73,44 @@ export const linksOf = (
        format(CASE WHEN relispartition THEN 'ALTER TABLE %2$s DETACH PARTITION %1$s' ELSE 'ALTER TABLE %s NO INHERIT %s' END,
          inhrelid::regclass, inhparent::regclass) AS detach,
        format(CASE WHEN relispartition THEN 'ALTER TABLE %2$s ATTACH PARTITION %1$s %3$s' ELSE 'ALTER TABLE %s INHERIT %s' END,
-         inhrelid::regclass, inhparent::regclass, pg_get_expr(relpartbound, 0)) AS attach
+         inhrelid::regclass, inhparent::regclass, pg_get_expr(relpartbound, 0)) AS attach, inhrelid::regclass::text AS "childName",
+       CASE WHEN relkind <> 'f' AND NOT EXISTS (SELECT FROM pg_partition_ancestors(inhparent) JOIN pg_partitioned_table ON partrelid = relid
+         WHERE partstrat = 'h' OR partexprs IS NOT NULL) THEN pg_get_partition_constraintdef(inhrelid) END AS bounds
      FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid WHERE inhrelid = ANY ($1) ORDER BY inhrelid, inhseqno`,
     children,
+  );
+
+/** With this check, ATTACH PARTITION reads no row while it holds its locks. */
+const BOUNDS = 'pgcm_partition_bounds';
+
+export const addingBounds = (table: string, bounds: string): string =>
+  `ALTER TABLE ${table} ADD CONSTRAINT ${BOUNDS} CHECK (${bounds})`;
+
+export const attaching = ({ attach, bounds, childName }: ParentLink): readonly string[] =>
+  bounds === null ? [attach] : [attach, `ALTER TABLE ${childName} DROP CONSTRAINT IF EXISTS ${BOUNDS}`];
+
+/** The partitioned parents of these links, and all tables above them. */
+export const ancestorsOf = (
+  session: TransferSession,
+  links: readonly ParentLink[],
+): Promise<readonly number[]> =>
+  session.list(
+    'SELECT DISTINCT relid::oid FROM unnest($1::oid[]) parent, pg_partition_ancestors(parent)',
+    links.map(({ parent }) => parent),
+  );
+
+/** The materialized views among these relations that read another relation, or call a function that could. */
+export const viewsOnOthers = (
+  session: TransferSession,
+  relations: readonly number[],
+): Promise<readonly string[]> =>
+  session.list(
+    `WITH RECURSIVE reads (top, catalog, id) AS (SELECT oid, tableoid, oid FROM pg_class WHERE oid = ANY ($1) AND relkind = 'm' AND relispopulated
+       UNION SELECT top, refclassid, refobjid FROM reads JOIN pg_rewrite w ON (catalog, id, ev_type) = ('pg_class'::regclass, ev_class, '1')
+       JOIN pg_depend ON (classid, objid) = (w.tableoid, w.oid))
+     SELECT DISTINCT top::regclass::text FROM reads
+     WHERE catalog = 'pg_proc'::regclass OR catalog = 'pg_class'::regclass AND id <> ALL ($1) ORDER BY 1`,
+    relations,
   );
 
 interface Candidate {

@@ -12,9 +12,15 @@ const header = z.object({
   format: z.literal('pgcm-salvage-1'),
   database: z.string(),
   encoding: z.string(),
-  /** The names are SQL. */
+  /** The names are SQL, except for the owner's. */
   tables: z.array(
-    z.object({ schema: z.string(), local: z.string(), bytes: z.number(), columns: z.array(column) }),
+    z.object({
+      schema: z.string(),
+      local: z.string(),
+      owner: z.string(),
+      bytes: z.number(),
+      columns: z.array(column),
+    }),
   ),
 });
 

@@ -13,6 +13,7 @@ import { PgcmError } from '../../domain/errors.js';
 import { roundedSize } from '../../domain/sizes.js';
 import type { OnProgress } from '../../util/tasks/progress.js';
 import { requireRoom, sumOf } from './build.js';
+import { requireUnpublished } from './bystanders.js';
 import {
   encodingOf,
   openCluster,
@@ -68,9 +69,10 @@ export async function saveTables(
     format: 'pgcm-salvage-1',
     database: (await old.list('SELECT current_database()')).join(),
     encoding: await encodingOf(old),
-    tables: units.map(({ table: { schema, local, columns }, bytes }) => ({
+    tables: units.map(({ table: { schema, local, owner, columns }, bytes }) => ({
       schema,
       local,
+      owner,
       bytes,
       columns: [...columns],
     })),
@@ -126,6 +128,7 @@ export async function loadTables(destination: CopyDestination, file: SalvageRead
   const { database, encoding, tables } = await file.header();
   using cluster = await openCluster(destination, database);
   await requirePrimary(cluster, destination.options.member);
+  if (!destination.isForced) await requireUnpublished(cluster, []);
   const total = sumOf(tables.map(({ bytes }) => bytes));
   await requireRoom(destination, cluster, [{ tablespace: '', bytes: total }]);
   const beside = await schemasBeside(
@@ -153,10 +156,18 @@ export async function loadTables(destination: CopyDestination, file: SalvageRead
       );
       const inSchema = async (local: string): Promise<string> =>
         (await cluster.list(`SELECT $1 || '.' || quote_ident($2)`, beside(saved.schema), local)).join();
+      const [{ owner, isSuperuser } = { owner: '', isSuperuser: true }] = await cluster.rows<{
+        owner: string;
+        isSuperuser: boolean;
+      }>(OWNER, present?.owner ?? saved.owner);
       const copy = {
         name: await inSchema(plain),
-        owner: present?.owner ?? (await cluster.list(DATABASE_OWNER)).join(),
-        columns: await cluster.rows<RowStore['columns'][number]>(COLUMNS, JSON.stringify(saved.columns)),
+        owner,
+        columns: await cluster.rows<RowStore['columns'][number]>(
+          COLUMNS,
+          JSON.stringify(saved.columns),
+          isSuperuser && present === undefined,
+        ),
       };
       await cluster.run(`GRANT USAGE ON SCHEMA ${beside(saved.schema)} TO ${ident(copy.owner)}`);
       await create(cluster, copy, copy.name);
@@ -180,10 +191,15 @@ export async function loadTables(destination: CopyDestination, file: SalvageRead
 }
 
 const PLAIN_NAMES = 'SELECT (parse_ident(name))[1] FROM unnest($1::text[]) name';
-const DATABASE_OWNER = 'SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = current_database()';
+/** This role, or the superuser if it was dropped. */
+const OWNER = `SELECT rolname AS owner, rolsuper AS "isSuperuser" FROM pg_roles WHERE rolname IN ($1, current_user) ORDER BY rolname <> $1 LIMIT 1`;
 
-/** PostgreSQL parses what the file says, so that nothing but names and types gets into a statement. A lost type becomes text. */
-const COLUMNS = `SELECT quote_ident((parse_ident(name))[1]) AS name, CASE WHEN to_regtype(type) IS NULL THEN 'text' ELSE type END AS type
+/**
+ * PostgreSQL parses what the file says, so that nothing but names and types gets into a statement. A lost type becomes text.
+ * With $2, so do all types of users, because the checks of a domain would run as a superuser.
+ */
+const COLUMNS = `SELECT quote_ident((parse_ident(name))[1]) AS name,
+    CASE WHEN to_regtype(type) IS NULL OR $2 AND to_regtype(type)::oid >= 16384 THEN 'text' ELSE type END AS type
   FROM json_to_recordset($1) AS saved (name text, type text)`;
 
 async function create(cluster: TransferSession, { owner, columns }: RowStore, name: string): Promise<void> {
@@ -206,7 +222,7 @@ async function forgetDefaults(
 
 /**
  * Compares whole rows, because a sequence may have given out a lost row's key again. Equal rows are counted. Only their
- * hashes are sorted, which takes little space.
+ * hashes are sorted, which takes little space. Each side keeps its types, and is compared as text, since a cast could round or cut.
  */
 async function compare(
   cluster: TransferSession,
@@ -215,14 +231,14 @@ async function compare(
   names: Readonly<Record<'missing' | 'extra', string>>,
 ): Promise<SalvagedTable['differences']> {
   const [columns, view] = [columnNames(copy), 'pg_temp.present'];
-  const typed = copy.columns.map(({ name, type }) => `${name}::${type}\n AS ${name}`);
+  const today = copy.columns.flatMap(({ name }) => present.columns.filter((one) => one.name === name));
   // Through a view of the superuser, the owner sees all rows in spite of row security.
-  await cluster.run(`CREATE VIEW ${view} AS SELECT ${['tableoid', 'ctid', ...typed].join()}
+  await cluster.run(`CREATE VIEW ${view} AS SELECT ${['tableoid', 'ctid', ...today.map(({ name }) => name)].join()}
     FROM ${present.kind === 'p' ? '' : 'ONLY'} ${present.name}; GRANT SELECT ON ${view} TO ${ident(copy.owner)}`);
   const numbered = (table: string): string => `(SELECT *, row_number() OVER (PARTITION BY hash) AS number
     FROM (SELECT tableoid AS t, ctid AS c, hashtextextended(ROW(${columns})::text COLLATE "C", 0) AS hash FROM ${table}) hashed)`;
   const onlyIn = async (table: string, other: string, name: string): Promise<CountedTable> => {
-    await create(cluster, copy, name);
+    await create(cluster, table === view ? { ...copy, columns: today } : copy, name);
     const sql = `INSERT INTO ${name} SELECT ${columns} FROM ${table} WHERE (tableoid, ctid) IN (SELECT t, c FROM ${numbered(table)} a
       WHERE NOT EXISTS (SELECT FROM ${numbered(other)} b WHERE a.hash = b.hash AND a.number = b.number))`;
     await asOwners(cluster, [{ owner: copy.owner, sql }]);

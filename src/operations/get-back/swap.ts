@@ -4,7 +4,6 @@ import { dropping, foreignKeysOf, stepsOf, type ForeignKey } from './foreign-key
 import { quoted, schemasBeside, unusedName, type Omission } from './job.js';
 import {
   fullName,
-  isTableLike,
   movesByItself,
   moving,
   namesOccupiedBy,
@@ -12,7 +11,8 @@ import {
   type OccupiedName,
 } from './names.js';
 import { asObjects, dependentsOf, withParts } from './objects.js';
-import { familyOf, linksOf, type ParentLink } from './relations.js';
+import { differencesOf, takingOver, type Succession } from './present-rights.js';
+import { ancestorsOf, attaching, linksOf, relationsOf, type ParentLink } from './relations.js';
 
 /** Writes the statements that put copies in the place of the cluster's tables. They drop no table, and pgcm does not run them. */
 
@@ -20,11 +20,16 @@ export interface Copies {
   /** As they were, and will be again. */
   readonly names: readonly OccupiedName[];
   readonly holders: readonly NameHolder[];
+  /** The tables among the holders, with their partitions and children. */
+  readonly leaving: readonly number[];
   /** The schema in which a copy waits. */
   readonly aside: (schema: string) => string;
   /** Their own foreign keys, and their places below other tables. Before the swap, these would get in the way of clients. */
   readonly keys: readonly ForeignKey[];
   readonly links: readonly ParentLink[];
+  /** Further keys, which name the copies where they wait. A parent adopts only valid keys, so these are validated before it is locked. */
+  readonly earlyKeys: readonly ForeignKey[];
+  readonly successions: readonly Succession[];
 }
 
 export interface TableSwap {
@@ -38,16 +43,34 @@ const VIEWS = `
     rtrim(pg_get_viewdef(oid), ';')) FROM pg_class WHERE oid = ANY ($1) ORDER BY oid`;
 
 export async function swapFor(cluster: TransferSession, copies: Copies): Promise<TableSwap> {
-  const { names, holders, aside, links } = copies;
+  const { names, holders, leaving, aside, links, successions } = copies;
   if (holders.length === 0) return { swap: [], omissions: [] };
-  const leaving = await familyOf(
-    cluster,
-    holders.filter(({ heldAs }) => isTableLike(heldAs)).map(({ oid }) => oid),
-  );
   const isLeaving = (oid: number): boolean => leaving.includes(oid);
   const { statements, placeOf } = await makeWay(cluster, holders, await namesOccupiedBy(cluster, leaving));
-  const present = await foreignKeysOf(cluster, leaving);
-  const keys = [...copies.keys, ...present.filter(({ from }) => !isLeaving(from))].map(stepsOf);
+  const tables = await relationsOf(cluster, leaving);
+  const outer = (await linksOf(cluster, leaving)).filter(({ parent }) => !isLeaving(parent));
+  // A partition cannot be detached while a key points to its rows through a parent.
+  const above = await ancestorsOf(cluster, outer);
+  const present = (await foreignKeysOf(cluster, [...leaving, ...above])).filter(
+    ({ from, to }) => isLeaving(from) || isLeaving(to) || above.includes(to),
+  );
+  const staying = present
+    .filter(({ from }) => !isLeaving(from))
+    .map((key) => ({
+      ...key,
+      leaves: key.leaves?.filter(({ table }) => tables.every(({ name }) => name !== table)) ?? null,
+    }));
+  const [early, keys] = [copies.earlyKeys.map(stepsOf), [...copies.keys, ...staying].map(stepsOf)];
+  const sqlOf = (all: typeof keys, step: 'adding' | 'validating'): readonly string[] =>
+    all.flatMap((one) => one[step].map(({ sql }) => sql));
+  const sequences = [
+    ...holders
+      .filter((one) => one.isAscending && one.heldAs === 'S')
+      .map((one) => advancing(one, placeOf(one))),
+    ...successions
+      .filter((one) => one.past !== one.present && one.past.isAscending && one.present.isAscending)
+      .map((one) => advancing(one.past, placeOf(one.present))),
+  ];
   const dependents = await dependentsOf(cluster, await withParts(cluster, asObjects(leaving)));
   const views = dependents.filter(({ type }) => type === 'view').map(({ oid }) => oid);
   const schemas = [...new Set(names.map(({ schema }) => schema))];
@@ -57,35 +80,42 @@ export async function swapFor(cluster: TransferSession, copies: Copies): Promise
   );
   return {
     swap: [
-      'BEGIN',
-      "SET LOCAL lock_timeout = '5s'",
-      'SET LOCAL search_path = pg_catalog',
+      ...(early.length === 0
+        ? []
+        : [...BEGIN, ...sqlOf(early, 'adding'), 'COMMIT', ...sqlOf(early, 'validating')]),
+      ...BEGIN,
       ...present.map(dropping),
-      ...(await linksOf(cluster, leaving))
-        .filter(({ parent }) => !isLeaving(parent))
-        .map(({ detach }) => detach),
+      ...outer.map(({ detach }) => detach),
       ...statements,
       ...gone.map((schema) => `CREATE SCHEMA ${schema}`),
       ...names.filter(movesByItself).map((one) => moving({ ...one, schema: aside(one.schema) }, one.schema)),
       ...schemas.map((schema) => `DROP SCHEMA ${aside(schema)}`),
-      ...holders
-        .filter((one) => one.isAscending && one.heldAs === 'S')
-        .map((one) => advancing(one, placeOf(one))),
+      ...new Set(sequences),
       ...(await cluster.list(VIEWS, views)),
-      ...keys.flatMap(({ adding }) => adding.map(({ sql }) => sql)),
-      ...(links.length === 0 ? ['COMMIT'] : []),
-      ...keys.flatMap(({ validating }) => validating.map(({ sql }) => sql)),
-      // A parent adopts only the valid foreign keys of a new partition.
-      ...(links.length === 0 ? [] : [...links.map(({ attach }) => attach), 'COMMIT']),
+      ...links.flatMap(attaching),
+      ...successions.flatMap(takingOver),
+      ...sqlOf(keys, 'adding'),
+      'COMMIT',
+      ...sqlOf(keys, 'validating'),
     ],
-    omissions: dependents
-      .filter(({ type }) => type !== 'view')
-      .map(({ type, identity }) => ({ code: 'follows-old', object: `${type} ${identity}` })),
+    omissions: [
+      ...dependents
+        .filter(({ type }) => type !== 'view')
+        .map(({ type, identity }) => ({ code: 'follows-old', object: `${type} ${identity}` }) as const),
+      ...tables
+        .filter(({ oid }) => holders.every((one) => one.oid !== oid))
+        .map(({ name }) => ({ code: 'leaves', object: name }) as const),
+      ...successions.flatMap(differencesOf),
+    ],
   };
 }
 
+const BEGIN = ['BEGIN', "SET LOCAL lock_timeout = '5s'", 'SET LOCAL search_path = pg_catalog'];
+
+type Placed = Pick<OccupiedName, 'schema' | 'local'>;
+
 /** The copy's sequence must not repeat the numbers that were given out since. */
-function advancing(sequence: OccupiedName, former: string): string {
+function advancing(sequence: Placed, former: string): string {
   const name = fullName(sequence);
   return `SELECT setval(${literal(name)}, last_value) FROM ${former} WHERE is_called AND last_value >= (SELECT last_value FROM ${name})`;
 }
@@ -95,7 +125,7 @@ async function makeWay(
   cluster: TransferSession,
   holders: readonly NameHolder[],
   leaving: readonly OccupiedName[],
-): Promise<{ readonly statements: readonly string[]; readonly placeOf: (holder: NameHolder) => string }> {
+): Promise<{ readonly statements: readonly string[]; readonly placeOf: (holder: Placed) => string }> {
   const known = new Set(leaving.map(fullName));
   const others = holders
     .filter((one) => !known.has(fullName(one)))

@@ -1,4 +1,3 @@
-import { escapeIdentifier as ident } from 'pg';
 import { causeOf } from '../../adapters/postgres/client/connection.js';
 import type { LinkedEntry } from '../../adapters/postgres/import/dump-output.js';
 import { asOwners, type OwnedStatement } from '../../adapters/postgres/transfer/as-owner.js';
@@ -7,9 +6,17 @@ import type { TransferSession } from '../../adapters/postgres/transfer/session.j
 import { describeError } from '../../domain/errors.js';
 import { retry } from '../../util/time/retry.js';
 import { build, sumOf, type Blueprint } from './build.js';
+import { requireLockRoom, requireUnpublished } from './bystanders.js';
 import { describeKey, dropping, foreignKeysOf, stepsOf, type ForeignKey } from './foreign-keys.js';
 import { openCluster, openOld, schemasBeside, type GetBackJob, type Omission, type Returned } from './job.js';
-import { holdersOf, movesByItself, moving, namesOccupiedBy, type OccupiedName } from './names.js';
+import {
+  holdersOf,
+  isTableLike,
+  movesByItself,
+  moving,
+  namesOccupiedBy,
+  type OccupiedName,
+} from './names.js';
 import {
   asObjects,
   dependentsOf,
@@ -25,7 +32,12 @@ import {
   type CatalogObject,
   type NamedObject,
 } from './objects.js';
+import { guardedOf, successionsOf, type Succession } from './present-rights.js';
 import {
+  addingBounds,
+  ancestorsOf,
+  attaching,
+  viewsOnOthers,
   familyOf,
   findTables,
   linksOf,
@@ -49,7 +61,7 @@ export async function getTablesBack(job: GetBackJob, wanted: readonly string[]):
   const before = await relationsOf(old, tables);
   const links = await linksOf(old, tables);
   const outer = links.filter(({ parent }) => !tables.includes(parent));
-  await detach(old, outer);
+  const throughParents = (await detach(old, outer)).filter(({ from }) => tables.includes(from));
   const keys = await foreignKeysOf(old, tables);
   const names = await namesOccupiedBy(old, tables);
   const holders = await holdersOf(cluster, names);
@@ -64,10 +76,24 @@ export async function getTablesBack(job: GetBackJob, wanted: readonly string[]):
     cluster,
     old,
   );
-  await moveAside(old, copiedNames, before, aside);
+  const leaving = await familyOf(
+    cluster,
+    holders.filter(({ heldAs }) => isTableLike(heldAs)).map(({ oid }) => oid),
+  );
+  const successions = successionsOf(await guardedOf(old, [...copied]), await guardedOf(cluster, leaving));
+  await moveAside(old, copiedNames, aside);
 
   const parts = await withParts(old, asObjects(tables));
-  const objects = await withMissingNeeds(old, cluster, parts);
+  const { objects, added } = await withMissingNeeds(old, cluster, parts);
+  const relations = objects.filter(({ catalog }) => catalog === PG_CLASS).map(({ oid }) => oid);
+  // Each table, index and TOAST table takes one. Filling a table as its owner takes more.
+  await requireLockRoom(cluster, relations.length + 2 * tables.length);
+  const inPlace = before.filter(({ oid, kind }) => kind === 'r' && !copied.has(oid));
+  if (!job.isForced)
+    await requireUnpublished(
+      cluster,
+      inPlace.map(({ schema }) => schema),
+    );
   const blueprint = await blueprintOf(job, old, parts, objects);
   const lost = await lostWith(
     old,
@@ -75,12 +101,36 @@ export async function getTablesBack(job: GetBackJob, wanted: readonly string[]):
     objects,
     keys.filter(({ from }) => !tables.includes(from)),
   );
-  const own = keys.filter(({ from }) => tables.includes(from));
+  const own = [...keys.filter(({ from }) => tables.includes(from)), ...throughParents];
+  // Added now, a key to a copied table would point to the one that the swap replaces.
+  const needsCopy = ({ from, to }: ForeignKey): boolean => copied.has(from) || copied.has(to);
+  const keyWaits = (key: ForeignKey): boolean =>
+    needsCopy(key) || (throughParents.includes(key) && outer.some(({ child }) => copied.has(child)));
+  const linkWaits = ({ child }: ParentLink): boolean =>
+    copied.has(child) || own.some((key) => key.from === child && keyWaits(key));
+  const [lateKeys, lateLinks] = [own.filter(keyWaits), outer.filter(linkWaits)];
+  const movedKeys = (await foreignKeysOf(old, tables)).filter(
+    (key) => tables.includes(key.from) && needsCopy(key),
+  );
   const { swap, omissions: following } = await swapFor(cluster, {
-    ...{ names: copiedNames, holders, aside },
-    keys: own.filter(({ from }) => copied.has(from)),
-    links: outer.filter(({ child }) => copied.has(child)),
+    ...{ names: copiedNames, holders, leaving, aside, successions, links: lateLinks },
+    ...(lateLinks.length === 0
+      ? { keys: lateKeys, earlyKeys: [] }
+      : { keys: lateKeys.filter((key) => throughParents.includes(key)), earlyKeys: movedKeys }),
   });
+  const sideSchemas = new Set(copiedNames.map(({ schema }) => aside(schema)));
+  const notes: readonly Omission[] = [
+    ...lateKeys
+      .filter(({ from }) => !copied.has(from))
+      .map((key) => ({ code: 'in-swap', object: describeKey(key) }) as const),
+    ...lateLinks
+      .filter(({ child }) => !copied.has(child))
+      .map((link) => ({ code: 'in-swap', object: describeLink(link) }) as const),
+    ...added
+      .filter(({ type, identity }) => type !== 'schema' || !sideSchemas.has(identity))
+      .map(({ type, identity }) => ({ code: 'added', object: `${type} ${identity}` }) as const),
+    ...(await viewsOnOthers(old, relations)).map((object) => ({ code: 'refreshed', object }) as const),
+  ];
   const counted = await Array.fromAsync(roots, async (oid) => ({ oid, family: await familyOf(old, [oid]) }));
   const schemas = await namesOf(
     old,
@@ -91,16 +141,23 @@ export async function getTablesBack(job: GetBackJob, wanted: readonly string[]):
     const revived = await reviveRoles(cluster, await old.list(ROLES, ...parametersOf(objects)));
     if (lacksPublic) await cluster.run(PUBLIC_SCHEMA);
     const built = await build(job, old, cluster, blueprint);
+    await admitOwners(cluster, successions, aside);
     return { rows: built.rows, omissions: [...revived, ...built.omissions] };
   });
-  const unfinished = await connect(
-    job,
-    cluster,
-    own.filter(({ from }) => !copied.has(from)),
-    outer.filter(({ child }) => !copied.has(child)),
-  );
-  const nameIn = (relations: readonly StoredRelation[], id: number): string =>
-    relations.find(({ oid }) => oid === id)?.name ?? '';
+  const nameIn = (all: readonly StoredRelation[], id: number): string =>
+    all.find(({ oid }) => oid === id)?.name ?? '';
+  const unfinished = await connect(job, cluster, [
+    ...own
+      .filter((key) => !keyWaits(key))
+      .map((key) => ({ object: describeKey(key), steps: Object.values(stepsOf(key)).flat() })),
+    ...outer.map((link) => ({
+      object: describeLink(link),
+      steps: [
+        ...(link.bounds === null ? [] : [addingBounds(nameIn(blueprint.relations, link.child), link.bounds)]),
+        ...(linkWaits(link) ? [] : [attaching(link).join('; ')]),
+      ].map((sql) => ({ owner: link.owner, sql })),
+    })),
+  ]);
   return {
     database: job.database,
     tables: counted.map(({ oid, family }) => ({
@@ -109,7 +166,7 @@ export async function getTablesBack(job: GetBackJob, wanted: readonly string[]):
       rows: sumOf(family.map((one) => rows.get(one) ?? 0)),
     })),
     rows: sumOf(rows.values()),
-    omissions: [...unfinished, ...lost, ...omissions, ...following],
+    omissions: [...unfinished, ...lost, ...omissions, ...notes, ...following],
     swap,
   };
 }
@@ -130,34 +187,40 @@ function withRelatives(tables: Set<number>, links: readonly ParentLink[]): Reado
   return tables;
 }
 
-/** A partition that a foreign key points to cannot be detached. */
-async function detach(old: TransferSession, links: readonly ParentLink[]): Promise<void> {
-  const above = await old.list<number>(
-    'SELECT DISTINCT relid::oid FROM unnest($1::oid[]) parent, pg_partition_ancestors(parent)',
-    links.map(({ parent }) => parent),
-  );
+const describeLink = ({ childName, parentName }: ParentLink): string =>
+  `place of ${childName} below ${parentName}`;
+
+/** A partition that a foreign key points to cannot be detached. @returns the keys that had to go */
+async function detach(old: TransferSession, links: readonly ParentLink[]): Promise<readonly ForeignKey[]> {
+  const above = await ancestorsOf(old, links);
   const keys = (await foreignKeysOf(old, above)).filter(({ to }) => above.includes(to));
   await asOwners(old, [
     ...keys.map((key) => ({ owner: key.owner, sql: dropping(key) })),
     ...links.map(({ owner, detach: sql }) => ({ owner, sql })),
   ]);
+  return keys;
 }
 
-/** Only the owners may use the new schema. So the privileges of the past count only after the swap. */
 async function moveAside(
   old: TransferSession,
   names: readonly OccupiedName[],
-  tables: readonly StoredRelation[],
   aside: (schema: string) => string,
 ): Promise<void> {
-  const owners = new Map(tables.map(({ oid, owner }) => [oid, ident(owner)]));
-  for (const [schema, inside] of Map.groupBy(names, (one) => one.schema)) {
-    const users = new Set(inside.map(({ table }) => owners.get(table)));
-    await old.run(
-      `CREATE SCHEMA ${aside(schema)}; GRANT USAGE ON SCHEMA ${aside(schema)} TO ${[...users].join()}`,
-    );
-  }
+  for (const schema of new Set(names.map((one) => one.schema)))
+    await old.run(`CREATE SCHEMA ${aside(schema)}`);
   for (const name of names.filter(movesByItself)) await old.run(moving(name, aside(name.schema)));
+}
+
+/** The copies have the privileges of the past. So only a role that owns all of their tables today may use their schema. */
+async function admitOwners(
+  cluster: TransferSession,
+  successions: readonly Succession[],
+  aside: (schema: string) => string,
+): Promise<void> {
+  for (const [schema, inside] of Map.groupBy(successions, ({ past }) => past.schema)) {
+    const [owner, ...others] = new Set(inside.map(({ present }) => present.owner));
+    if (others.length === 0) await cluster.run(`GRANT USAGE ON SCHEMA ${aside(schema)} TO ${owner}`);
+  }
 }
 
 const HAS_PRIVILEGES =
@@ -234,16 +297,8 @@ const ATTEMPTS = 5;
 async function connect(
   { signal, onProgress }: GetBackJob,
   cluster: TransferSession,
-  keys: readonly ForeignKey[],
-  links: readonly ParentLink[],
+  tasks: readonly { readonly object: string; readonly steps: readonly OwnedStatement[] }[],
 ): Promise<readonly Omission[]> {
-  const tasks = [
-    ...keys.map((key) => ({ object: describeKey(key), steps: Object.values(stepsOf(key)).flat() })),
-    ...links.map(({ owner, attach, parentName }) => ({
-      object: `place below ${parentName}`,
-      steps: [{ owner, sql: attach }],
-    })),
-  ];
   const attempt = (step: OwnedStatement): Promise<void> =>
     cluster.atomically(async () => {
       await cluster.run(`SET LOCAL lock_timeout = '250ms'`);

@@ -1,5 +1,5 @@
-import { readdir } from 'node:fs/promises';
-import { join } from 'node:path';
+import { mkdir, readdir } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 import { pid } from 'node:process';
 import { resolved } from '../../adapters/postgres/disk/layout.js';
 import { sideFolder, sideFolders } from '../../adapters/postgres/disk/side-folders.js';
@@ -26,7 +26,9 @@ export async function inWorkplace<T>(
   const folder = above === '' ? await sideFolder(options, `part-${pid}`) : join(above, prefix + String(pid));
   if (above !== '') await requireApart(options, folder);
   await requireMounted(options.member, folder);
-  const elsewhere = (await readdir(above).catch(() => [])).filter((name) => name.startsWith(prefix));
+  const elsewhere = (await readdir(above).catch(() => [])).filter(
+    (name) => name.startsWith(prefix) && /^\d+$/.test(name.slice(prefix.length)),
+  );
   for (const left of [
     ...(await sideFolders(options, /^part-\d+$/)),
     ...elsewhere.map((name) => join(above, name)),
@@ -34,12 +36,15 @@ export async function inWorkplace<T>(
     const maker = Number(/\d+$/.exec(left)?.[0] ?? 1);
     if (maker === pid || findProcess(maker) === undefined) await clear(left);
   }
-  await makeFolder(folder).catch((error: unknown) => {
-    throw new PgcmError(
-      'refused',
-      `cannot create ${folder} on ${options.member}: ${describeError(error)}. With --scratch-dir, name a directory in which PostgreSQL's user may write`,
-    );
-  });
+  // In a shared directory, somebody else could have made the folder, or a link of its name.
+  await makeFolder(dirname(folder))
+    .then(() => mkdir(folder, { mode: 0o700 }))
+    .catch((error: unknown) => {
+      throw new PgcmError(
+        'refused',
+        `cannot create ${folder} on ${options.member}: ${describeError(error)}. With --scratch-dir, name a directory in which PostgreSQL's user may write`,
+      );
+    });
   try {
     return await work(folder);
   } finally {

@@ -121,6 +121,22 @@ for (const version of ['new', 'old'] as const) {
       assert.equal(await valueOf(pooled, `current_setting('work_mem')`), '999kB');
     });
 
+    it("renews a host's first pool, whose only client has left between two rounds", async (t) => {
+      t.after(() => admin.query('ALTER ROLE visitor RESET ALL'));
+      const glances = t.mock.method(host.logins ?? assert.fail(), 'marks');
+      await host.startProxy();
+      await eventually(() => glances.mock.callCount() > 0);
+      const zone = async (): Promise<unknown> => {
+        const client = await host.connect('session', visitor);
+        return valueOf(client, `current_setting('TimeZone')`).finally(() => client.end());
+      };
+      await zone();
+      await admin.query(`ALTER ROLE visitor SET TimeZone = 'Asia/Tokyo'`);
+      // The list of all pools is read only every 10 s.
+      await eventually(() => host.log.of(events.poolsRenewed).length > 0, { limit: 4_000 });
+      assert.equal(await zone(), 'Asia/Tokyo');
+    });
+
     it('follows privileges, and a database that is dropped and created', async (t) => {
       await admin.query(
         'GRANT staff TO team; GRANT CONNECT ON DATABASE shop TO staff; REVOKE ALL ON DATABASE shop FROM PUBLIC',

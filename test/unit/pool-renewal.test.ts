@@ -46,7 +46,6 @@ class Site {
       primary: () => parseAddress(this.primary),
       bouncers: [bouncer],
       readers: isForReaders ? bouncer : undefined,
-      hasPools: () => true,
       mustWait: () => this.state === 'paused',
       log: new FakeLog(),
     });

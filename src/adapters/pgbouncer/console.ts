@@ -43,6 +43,7 @@ export class PgBouncer implements Bouncer {
   readonly waker: PoolWaker;
   readonly #options: ConsoleOptions;
   readonly #console: ConsoleClient;
+  hasHadPools = false;
   readonly #living: LivingPools;
   readonly #logins: LoginWait;
   readonly #pausing: PauseCommands;
@@ -70,10 +71,18 @@ export class PgBouncer implements Bouncer {
   }
 
   async pools(signal: AbortSignal, which?: PoolChoice): Promise<readonly BouncerPool[]> {
+    const { database: own } = this.#options;
+    const noteUnused = (database: string): boolean => {
+      this.hasHadPools ||= database !== own;
+      return true;
+    };
+    const unused = this.hasHadPools ? 'unused' : noteUnused;
     const rows = await (which === 'all'
       ? this.#living.read(signal)
-      : this.#console.ask('SHOW POOLS', signal, which === undefined ? 'unused' : undefined));
-    return rows.map((row) => this.#pool(row)).filter(({ database }) => database !== this.#options.database);
+      : this.#console.ask('SHOW POOLS', signal, which === undefined ? unused : undefined));
+    const pools = rows.map((row) => this.#pool(row)).filter(({ database }) => database !== own);
+    this.hasHadPools ||= pools.length > 0;
+    return pools;
   }
 
   /** See `waysTo`. */

@@ -353,7 +353,6 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       primary,
       bouncers: all,
       readers: parts.endpoints?.readOnly?.bouncer,
-      hasPools: () => pooled?.hasPools !== false,
       mustWait: () => isPaused() || others.readOnly?.mayBePaused === true || clients?.areLoginsSlow === true,
       log,
     });

@@ -66,6 +66,8 @@ export interface Bouncer {
   readonly poolReader?: PoolReader;
 
   readonly renewer?: PoolRenewer;
+  /** Whether a call of `pools` has found any, even an unused one that it has left out. */
+  readonly hasHadPools?: boolean;
 
   /** The only way to change a setting without the file. */
   readonly overrides: Overrides;

@@ -13,7 +13,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import type { Chore } from '../../util/tasks/chores.js';
 import { monotonic } from '../../util/time/clock.js';
 
-type Renewed = Pick<Bouncer, 'name' | 'renewer'>;
+type Renewed = Pick<Bouncer, 'name' | 'renewer' | 'hasHadPools'>;
 
 export interface PoolRenewalOptions {
   readonly source: LoginSource;
@@ -22,7 +22,6 @@ export interface PoolRenewalOptions {
   readonly bouncers: readonly Renewed[];
   /** The one of them that leads to the standbys. */
   readonly readers?: Renewed | undefined;
-  readonly hasPools: () => boolean;
   /** Whether clients are paused, or could not get a new connection soon. */
   readonly mustWait: () => boolean;
   readonly log: Log;
@@ -59,9 +58,10 @@ export class PoolRenewal implements Chore {
   }
 
   async look(signal: AbortSignal): Promise<void> {
-    const { primary, hasPools, mustWait } = this.#options;
+    const { primary, bouncers, mustWait } = this.#options;
+    const hasPools = bouncers.some(({ hasHadPools }) => hasHadPools !== false);
     const address = primary();
-    if (address === undefined || mustWait() || (this.#known !== undefined && !hasPools())) return;
+    if (address === undefined || mustWait() || (this.#known !== undefined && !hasPools)) return;
     // Others report a primary or a PgBouncer that does not answer. What is due stays so until the next round.
     const surging = await this.#ask(address, signal).catch(() => undefined);
     const marks = this.#known?.marks;

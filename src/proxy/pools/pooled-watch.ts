@@ -55,11 +55,6 @@ export class PooledWatch implements Chore<PoolSnapshot> {
     this.#options = options;
   }
 
-  /** Whether a PgBouncer remembers any pool, in either mode. */
-  get hasPools(): boolean {
-    return this.#known.length > 0;
-  }
-
   async look(signal: AbortSignal, poolsOf: PoolSnapshot): Promise<void> {
     const { writers, readers, isPaused } = this.#options;
     if (isPaused()) return;

@@ -5,6 +5,7 @@ import { isTrustedOwner } from '../../../domain/routing/session-settings.js';
 import { textOf, type Session } from '../client/connection.js';
 import { LOGINS_REVISION, PRIVILEGED_ROLES } from '../roles/served-clients.js';
 import { RULE_METHOD } from '../roles/rules-function.js';
+import { askingIn, askNames } from '../roles/site-rules.js';
 import { aroundRules, read, rulesIn } from '../settings/spec-files.js';
 
 /** What `pgcm database` needs to know about the primary. It has no password hashes, and no options of rules. */
@@ -59,12 +60,16 @@ const rule = z.object({
 /** The hosts whose proxies are connected now. */
 const hostSession = z.object({ role: z.string(), address: z.string() });
 
+const sets = z.array(z.tuple([z.string(), names]));
+
 export const databaseSurvey = z.object({
   revision: z.number(),
   roles: z.array(role),
   databases: z.array(database),
   rulesFile: z.string(),
   rules: z.array(rule),
+  /** What the groups and patterns in the rules stand for. Missing if there are none, and in release 0.7.0. */
+  names: z.object({ members: sets, matching: sets }).optional(),
   hosts: z.array(hostSession),
   /** The list of each host's role, as JSON. */
   lists: z.record(z.string(), z.string().nullable()),
@@ -150,6 +155,9 @@ export async function survey(session: Session, withSizes: boolean): Promise<Data
     ...row,
     isInSpec: row['isInMainFile'] === true && Number(row['line']) > start && Number(row['line']) <= end,
   }));
+  const found = await askNames(askingIn(session), z.array(rule).parse(rules));
+  const listed = (all: ReadonlyMap<string, ReadonlySet<string>>): z.infer<typeof sets> =>
+    [...all].map(([key, set]) => [key, [...set]]);
   const lists = await session.query(
     `SELECT rolname::text AS role, shobj_description(oid, 'pg_authid') AS list FROM pg_authid WHERE rolname ~ '${HOST_ROLE.source}'`,
   );
@@ -159,6 +167,7 @@ export async function survey(session: Session, withSizes: boolean): Promise<Data
     databases: await surveyDatabases(session, withSizes),
     rulesFile: path,
     rules,
+    names: found && { members: listed(found.members), matching: listed(found.matching) },
     hosts: await hostSessions(session),
     lists: Object.fromEntries(lists.map((row) => [textOf(row['role']), row['list']])),
   });

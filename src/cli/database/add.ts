@@ -17,7 +17,9 @@ import {
 } from '../../adapters/postgres/databases/rules.js';
 import type { DatabaseSurvey } from '../../adapters/postgres/databases/survey.js';
 import { rolesOfService, SERVICE_ROLES } from '../../domain/cluster/services.js';
+import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { PgcmError } from '../../domain/errors.js';
+import { some } from '../../domain/problems/findings/phrases.js';
 import { withPoolSetting, withPoolSize } from '../../domain/operations/spec-pools.js';
 import type { Spec } from '../../domain/operations/spec.js';
 import { newPassword } from '../../setup/certificates/cluster-secrets.js';
@@ -27,6 +29,7 @@ import { scramHash } from '../../util/crypto/scram.js';
 import { requester } from '../../util/requester.js';
 import { proxyRegistry } from '../../daemons/parts.js';
 import { modeNotes } from '../pool-mode/modes.js';
+import { requireSameAccess } from '../rules/service-access.js';
 import { askPrimary, changeSpec, specOf, surveyPrimary, type DatabaseRun } from './cluster.js';
 import { bouncerHosts, hostNotes, requireRuleChecks, unservedNotes, untilCopied } from './hosts.js';
 import { announce, conclude, type ServiceConnection } from './results.js';
@@ -36,10 +39,15 @@ export async function add(run: DatabaseRun, names: readonly string[]): Promise<n
   const { context } = run;
   const { config } = context;
   const [survey, hosts, before] = await Promise.all([surveyPrimary(run), bouncerHosts(run), specOf(run)]);
-  if (context.flags?.has('network') === true) requireRuleChecks(hosts);
+  const hasNetworks = context.flags?.has('network') === true;
+  if (hasNetworks) requireRuleChecks(hosts);
   const plans = names.map((name) => planService(name, survey));
   const asked = plans.reduce((one, plan) => withService(run, one, plan, survey), before);
   const spec = { ...asked, hba: withGeneralRules(asked.hba) };
+  const { proxies } = await proxyRegistry(run.etcd, config, context.log).list(context.signal);
+  if (!hasNetworks) requireNewHosts(proxies, before.hba, spec.hba);
+  for (const plan of plans)
+    requireSameAccess({ ...plan, hasNetworks, before: before.hba, after: spec.hba }, survey);
   const unlimited = plans.filter(({ name }) => networksOfService(spec.hba, name).length === 0);
   const closedNotes = unlimited.flatMap((plan) => admissionNotes(plan, spec, survey));
   const command = `database add ${names.join(' ')}`.slice(0, 400);
@@ -48,10 +56,7 @@ export async function add(run: DatabaseRun, names: readonly string[]): Promise<n
     changes: [...specChanges, ...plans.flatMap(describe)],
     connections: names.flatMap((name) => connectionsOf(name, survey)),
     notes: [
-      ...modeNotes(
-        { before, after: spec },
-        (await proxyRegistry(run.etcd, config, context.log).list(context.signal)).proxies,
-      ),
+      ...modeNotes({ before, after: spec }, proxies),
       ...closedNotes,
       ...unservedNotes(hosts, names.flatMap(rolesOfService)),
       ...hostNotes(hosts),
@@ -83,6 +88,20 @@ export async function add(run: DatabaseRun, names: readonly string[]): Promise<n
   );
   await untilCopied(run, hosts, after.revision, passwords.length === 0 && specChanges.length > 0);
   return report.changes.length === 0 ? 0 : conclude(context, 'Done: the running PgBouncers have the change.');
+}
+
+/** Release 0.7.0 appends a new refusal, and so puts it behind the permit of a service without a network. */
+export function requireNewHosts(
+  proxies: readonly ProxyState[],
+  before: readonly string[],
+  after: readonly string[],
+): void {
+  const old = proxies.flatMap(({ id, clientCopy }) => (clientCopy === undefined ? id : []));
+  if (old.length === 0 || new Set(after).isSubsetOf(new Set(before))) return;
+  throw new PgcmError(
+    'refused',
+    `the pgcm on ${some(old)} is too old for the rules of a service without a network. Update it first, or give --network`,
+  );
 }
 
 export function requireOffered({ roles }: DatabaseSurvey, names: readonly string[]): void {

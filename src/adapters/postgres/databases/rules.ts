@@ -92,13 +92,19 @@ export function belongsBeforeService(rule: TypedRule, own: TypedRule): boolean {
     : conflicts({ ...rule, address: 'all' }, own);
 }
 
-/** Before the first rule that could hide the service's own, but after the administrator's refusals of an address up to there. */
+const isForAll = ({ users }: TypedRule): boolean => users.includes('all');
+
+/** The administrator's refusal of an address or of some roles, unlike one of everybody else. */
+const isBan = (rule: TypedRule): boolean =>
+  rule.method === 'reject' && (!isEverywhere(rule) || (!isForAll(rule) && serviceOf(rule) === undefined));
+
+const couldHide = (rule: TypedRule, own: readonly TypedRule[]): boolean =>
+  serviceOf(rule) === undefined && !isBan(rule) && own.some((one) => conflicts(rule, one));
+
+/** Before the first rule that could hide the service's own, but after the bans up to there. */
 function firstPlace(rules: readonly TypedRule[], own: readonly TypedRule[]): number {
-  const blocksAddress = (rule: TypedRule): boolean => rule.method === 'reject' && !isEverywhere(rule);
-  const couldHide = (rule: TypedRule): boolean =>
-    serviceOf(rule) === undefined && !blocksAddress(rule) && own.some((one) => conflicts(rule, one));
-  const end = rules.findIndex(couldHide);
-  return rules.slice(0, end < 0 ? undefined : end).findLastIndex(blocksAddress) + 1;
+  const end = rules.findIndex((rule) => couldHide(rule, own));
+  return rules.slice(0, end < 0 ? undefined : end).findLastIndex(isBan) + 1;
 }
 
 /** PostgreSQL sees the address of PgBouncer, so the hosts outside of the networks need rules too. */
@@ -125,8 +131,13 @@ export function withNetworks(
   const known = own.filter(isOf(name, 'host')).map(({ address }) => address);
   const permits = [...wanted, ...hostRules(lead, wanted, [...known, ...hosts])];
   const end = endOf(roles);
-  if (own.length === 0 || own.some(isOf(name, 'base')))
-    return textsOf(rest.toSpliced(firstPlace(rest, [...permits, end]), 0, ...permits, end));
+  const block = [...permits, end];
+  if (own.length === 0) return textsOf(rest.toSpliced(firstPlace(rest, block), 0, ...block));
+  if (own.some(isOf(name, 'base'))) {
+    // The old rules stood behind the administrator's exceptions, but also behind a refusal of everybody else.
+    const place = rules.findIndex((rule) => own.includes(rule) || (isForAll(rule) && couldHide(rule, block)));
+    return textsOf(rest.toSpliced(place, 0, ...block));
+  }
   // The administrator's exceptions stay before the permits, or before the end.
   const placeOf = (last: TypedRule | undefined): number =>
     rules.slice(0, last && rules.indexOf(last)).filter((rule) => !isOf(name)(rule)).length;
@@ -232,7 +243,6 @@ export function withGeneralRules(texts: readonly string[]): readonly string[] {
   const all = read(texts);
   const isFloating = floatingIn(all);
   const others = all.filter((rule) => !isFloating(rule));
-  const isForAll = ({ users }: TypedRule): boolean => users.includes('all');
   const opens = (rule: TypedRule): boolean =>
     isForAll(rule) &&
     rule.method !== 'reject' &&

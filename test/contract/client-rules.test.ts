@@ -166,9 +166,9 @@ for (const version of ['old', 'new'] as const) {
     }
 
     /** One round of the proxy. */
-    async function copyRules(): Promise<void> {
+    async function copyRules(change?: string): Promise<void> {
       const session = { query: (text: string) => (asked.push(text), sessionOf(proxy).query(text)) };
-      const { error } = await copy.update('primary', session, users, signal);
+      const { error } = await copy.update('primary', session, users, signal, change);
       await bouncer.reload(signal);
       assert.doesNotMatch(running.output, /could not parse hba|does not match mask/);
       if (error !== undefined) throw error;
@@ -344,20 +344,57 @@ client_tls_cert_file = ${path('cert')}\nclient_tls_key_file = ${path('key')}\n`,
       await admin.query('revoke staff from "all"');
     });
 
+    /** PostgreSQL shows the time of a file in whole seconds. */
+    const editUnloaded = (text: string): Promise<unknown> =>
+      eventually(async () => {
+        write('hba', text);
+        const isLater = `select change > pg_conf_load_time() as later from pg_stat_file(current_setting('hba_file'))`;
+        return (await admin.query<{ later: boolean }>(isLater)).rows[0]?.later === true;
+      });
+
     it('keeps the loaded rules after a restart of the proxy, while the file has a later edit', async () => {
       await useRules('host all all all md5');
       const loaded = readFileSync(path('hba'), 'utf8');
-      // PostgreSQL shows the time of a file in whole seconds.
-      const isLater = `select change > pg_conf_load_time() as later from pg_stat_file(current_setting('hba_file'))`;
-      await eventually(async () => {
-        write('hba', `host all ann all reject\n${loaded}`);
-        return (await admin.query<{ later: boolean }>(isLater)).rows[0]?.later === true;
-      });
+      await editUnloaded(`host all ann all reject\n${loaded}`);
       copy = new RuleCopy(config);
       await assert.rejects(copyRules(), { code: 'unavailable' });
       assert.deepEqual([await admits(port, ann), await admits(postgres.port, ann)], [true, true]);
       write('hba', loaded);
       await copyRules();
+    });
+
+    it('ignores an edit without a reload after an announcement, and follows its undoing if it had no other rules', async () => {
+      await useRules('host all all all md5');
+      const loaded = readFileSync(path('hba'), 'utf8');
+      for (const edit of ['nonsense', 'host all ann all reject']) {
+        await editUnloaded(`${edit}\n${loaded}`);
+        await copyRules(edit);
+        assert.ok(await admits(port, ann));
+      }
+      write('rules', 'local pgbouncer all scram-sha-256\n');
+      copy = new RuleCopy(config);
+      await copyRules();
+      assert.equal(await admits(port, ann), false);
+      write('hba', loaded);
+      await copyRules();
+      assert.ok(await admits(port, ann));
+    });
+
+    it('copies the rules of a reload that has failed on postgresql.conf', async () => {
+      await useRules('host all all all md5');
+      const { rows } = await admin.query<{ config_file: string }>('show config_file');
+      const file = rows[0]?.config_file ?? assert.fail();
+      const settings = readFileSync(file, 'utf8');
+      try {
+        writeFileSync(file, `${settings}\nno such = = setting\n`);
+        write('hba', `host all ann all reject\n${readFileSync(path('hba'), 'utf8')}`);
+        await admin.query('select pg_reload_conf()');
+        await eventually(async () => !(await admits(postgres.port, ann)));
+        await copyRules('announced');
+        assert.equal(await admits(port, ann), false);
+      } finally {
+        writeFileSync(file, settings);
+      }
     });
 
     it('copies the rules from a primary of the last release', async () => {

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
 import type { Config, ConfigOf } from '../../config/options.js';
-import { PgcmError } from '../../domain/errors.js';
+import { hasCode, PgcmError } from '../../domain/errors.js';
 import { silentLog } from '../../domain/log.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { bouncerRules, WITHOUT_RULES, type BouncerUsers } from '../../adapters/pgbouncer/hba.js';
@@ -30,22 +30,32 @@ type CopyConfig = Pick<ConfigOf<'proxy'>, 'pgbouncer-hba-file' | 'pgbouncer-conf
 /** Begins the last line of the file. It has the rules that the file was made from, for the next process. */
 const SOURCE = '# Source: ';
 
+/** A reload that fails on postgresql.conf loads the rules, but leaves no time. So no confirmation lasts longer. */
+const CONFIRMED_FOR_SECONDS = 60;
+
 const withoutLines = (rules: readonly SiteRule[]): readonly SiteRule[] =>
   rules.map(({ line: _line, ...rule }) => rule);
 
+interface Asking {
+  readonly primary: string;
+  /** The last change that a command has announced. */
+  readonly change: string | undefined;
+}
+
 /**
- * Keeps PgBouncer's auth_hba_file in step with the rules that the primary has loaded. It fetches the rules only after a
- * reload, and their groups only after a change of the catalogs. So an edit without a reload has no effect here either.
+ * Keeps PgBouncer's auth_hba_file in step with the rules that the primary has loaded. It fetches the rules after a reload
+ * or an announcement, and their groups after a change of the catalogs. An edit without a reload has no effect here either.
  */
 export class RuleCopy {
   readonly #config: CopyConfig;
   /** Undefined until the file or the primary has given rules. */
   #site: SiteRules | undefined;
   /** Where and when the primary has last confirmed `#site.rules`. */
-  #confirmed: { readonly primary: string; readonly at: number } | undefined;
+  #confirmed: (Asking & { readonly at: number }) | undefined;
   /** The catalogs that `#site.names` are from. */
   #catalogs: string | undefined;
-  #offer: RulesGlance['offer'] = 'as-written';
+  /** Whether PostgreSQL has had the known rules, as written. Only those are worth keeping against an edit of the file. */
+  #wereLoaded = true;
   #made: { readonly from: unknown; readonly text: string } | undefined;
 
   constructor(config: CopyConfig) {
@@ -58,11 +68,12 @@ export class RuleCopy {
     session: Session,
     users: BouncerUsers,
     signal: AbortSignal,
+    change?: string,
   ): Promise<CopiedRules> {
     const path = this.#config['pgbouncer-hba-file'];
     const present = this.#site ? undefined : await ifExists(readFile(path, { encoding: 'utf8', signal }));
     const stored = this.#site?.rules ?? sourceIn(present ?? '');
-    const error = await this.#refresh(primary, askingIn(session), stored);
+    const error = await this.#refresh({ primary, change }, askingIn(session), stored);
     // A new host serves its local clients without any rules. On another host, the file is better than that.
     const isNew = present === undefined || present.includes(`\n${WITHOUT_RULES}\n`);
     if (error !== undefined && this.#site === undefined && !isNew) throw error;
@@ -70,9 +81,9 @@ export class RuleCopy {
     if (error !== undefined && this.#catalogs === undefined && needsNames(this.#site?.rules ?? []))
       throw error;
     const [site, around] = [this.#site ?? { rules: [] }, await surroundingsOf(this.#config, signal)];
-    const from = [site, users, around];
+    const from = [site, users, around, this.#wereLoaded];
     if (this.#made === undefined || !isDeepStrictEqual(from, this.#made.from)) {
-      const hasSource = this.#site !== undefined && this.#offer === 'as-written';
+      const hasSource = this.#site !== undefined && this.#wereLoaded;
       const source = hasSource ? `${SOURCE}${JSON.stringify(site.rules)}\n` : '';
       this.#made = { from, text: bouncerRules(site, users, around) + source };
     }
@@ -81,7 +92,7 @@ export class RuleCopy {
 
   /** @returns why the rules may be outdated */
   async #refresh(
-    primary: string,
+    asking: Asking,
     ask: AskText,
     stored: readonly SiteRule[] | undefined,
   ): Promise<Error | undefined> {
@@ -89,7 +100,7 @@ export class RuleCopy {
     this.#catalogs = undefined;
     try {
       const glance = await glanceAtRules(ask, needsNames(stored ?? []));
-      const { rules = stored, error } = await this.#loaded(primary, ask, glance, stored);
+      const { rules = stored, error } = await this.#loaded(asking, ask, glance, stored);
       if (rules === undefined) return error;
       const isSame = rules === this.#site?.rules && catalogs === glance.catalogs;
       const names = isSame ? this.#site?.names : await askNames(ask, rules);
@@ -104,26 +115,32 @@ export class RuleCopy {
 
   /** Gives no rules if the known ones stay. */
   async #loaded(
-    primary: string,
+    asking: Asking,
     ask: AskText,
     glance: RulesGlance,
     stored: readonly SiteRule[] | undefined,
   ): Promise<{ readonly rules?: readonly SiteRule[]; readonly error?: Error }> {
-    const { at = NaN } = this.#confirmed?.primary === primary ? this.#confirmed : {};
+    const { at = NaN, change } = this.#confirmed?.primary === asking.primary ? this.#confirmed : {};
+    const isWritten = glance.offer === 'as-written';
     // Each session has its own time of the last reload, so that time is not compared with an earlier one.
-    if (glance.offer === 'as-written' && glance.loadedAt <= at && at <= glance.now) return {};
-    this.#confirmed = undefined;
+    const showsNoReload = isWritten && glance.loadedAt <= at && at <= glance.now;
+    if (showsNoReload && change === asking.change && glance.now - at < CONFIRMED_FOR_SECONDS) return {};
+    const confirmed = { ...asking, at: glance.now };
     try {
       const found = await askOffered(ask, glance);
+      this.#confirmed = isWritten && (found.isLoaded || showsNoReload) ? confirmed : undefined;
       const rules = withoutLines(found.rules);
       const isKnown = isDeepStrictEqual(rules, stored);
-      if (!found.isLoaded && stored !== undefined && !isKnown && this.#offer === 'as-written')
-        return { error: unloadedError() };
-      this.#offer = glance.offer;
-      if (glance.offer === 'as-written') this.#confirmed = { primary, at: glance.now };
+      if (!found.isLoaded && stored !== undefined && this.#wereLoaded)
+        return isKnown || showsNoReload ? {} : { error: unloadedError() };
+      this.#wereLoaded = isWritten && found.isLoaded;
       return isKnown ? {} : { rules };
     } catch (error) {
-      return { error: error as Error };
+      if (!showsNoReload) this.#confirmed = undefined;
+      // PostgreSQL cannot have loaded a file with an error.
+      if (!showsNoReload || !hasCode(error, 'invalid-answer')) return { error: error as Error };
+      this.#confirmed = confirmed;
+      return {};
     }
   }
 }

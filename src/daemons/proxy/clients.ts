@@ -63,8 +63,8 @@ export function clientList(
     },
     consoleUsers: (signal) => consoleUsersOf(config, signal),
     copyRules: hasRules
-      ? (primary, roles, signal) =>
-          rules.update(primary, sessionAt(primary, signal), { admin, roles }, signal)
+      ? (primary, roles, signal, change) =>
+          rules.update(primary, sessionAt(primary, signal), { admin, roles }, signal, change)
       : undefined,
   };
 }

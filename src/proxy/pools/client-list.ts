@@ -48,7 +48,12 @@ export interface ClientListOptions {
   readonly consoleUsers?: ((signal: AbortSignal) => Promise<readonly string[]>) | undefined;
   /** Copies the rules of the primary's pg_hba.conf to PgBouncer's auth_hba_file, if it has one. */
   readonly copyRules?:
-    | ((primary: Address, roles: readonly ClientRole[], signal: AbortSignal) => Promise<CopiedRules>)
+    | ((
+        primary: Address,
+        roles: readonly ClientRole[],
+        signal: AbortSignal,
+        change?: string,
+      ) => Promise<CopiedRules>)
     | undefined;
   /** Follows the commands' announcements of new roles or rules. Each begins a round, which then confirms it. */
   readonly changes?: ((onChange: (change: string) => void, signal: AbortSignal) => Promise<void>) | undefined;
@@ -179,7 +184,7 @@ export class ClientList implements Service {
     };
     if ((await writeConfigFile(file, fileOf([admin, ...roles, ...leaving]), signal)) === 'written') outdate();
     // An error in pg_hba.conf must not keep new passwords from PgBouncer.
-    const [rules] = await Promise.allSettled([copyRules?.(address, roles, signal)]);
+    const [rules] = await Promise.allSettled([copyRules?.(address, roles, signal, this.#announced)]);
     if (rules.status === 'fulfilled' && rules.value?.isWritten === true) outdate();
     this.#noteChanges(roles);
     // A PgBouncer that is down must not keep the new passwords from the others.

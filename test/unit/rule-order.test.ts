@@ -12,11 +12,19 @@ import {
 } from '../../src/adapters/postgres/databases/rules.js';
 import { withoutRule } from '../../src/cli/operations/spec-edits.js';
 import { arranged, hiddenRules } from '../../src/cli/rules/arrange.js';
-import { hasCopied } from '../../src/cli/rules/confirm.js';
+import { requireNewHosts } from '../../src/cli/database/add.js';
+import type { Context, Opened } from '../../src/cli/operations/request.js';
+import { possiblyOld } from '../../src/cli/rules/change.js';
+import { confirmsRules, hasCopied } from '../../src/cli/rules/confirm.js';
+import { admitAppToImport } from '../../src/cli/rules/imported.js';
+import { requireSameAccess } from '../../src/cli/rules/service-access.js';
 import type { ProxyState } from '../../src/domain/cluster/switchover.js';
+import { hasCode } from '../../src/domain/errors.js';
+import { importStages } from '../../src/domain/operations/import.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { acceptsPassword, deciders } from '../../src/util/rules/evaluate.js';
 import { readRule } from '../../src/util/rules/parse.js';
+import { proxyOf } from '../fakes/proxies.js';
 import { forAll, type Draw } from '../support/property.js';
 
 const OWN_FILE = [
@@ -210,6 +218,171 @@ describe('a service without a network', () => {
       withNetworks([], 'shop', ['10.0.0.0/8'], []),
     );
   });
+});
+
+describe('pgcm database add', () => {
+  const ROLES = ['shop_owner', 'shop_app', 'shop_reader'];
+  const EARLIER = `host app,postgres ${ROLES.join()} all reject`;
+  const staff = ['shop_app'];
+
+  function add(
+    before: readonly string[],
+    { network = '', ownFile = OWN_FILE, isNew = false } = {},
+  ): readonly string[] {
+    const rules = ownFile.map(readRule).map(({ type, databases, users, address, netmask, method }, at) => ({
+      ...{ type, address, netmask, method, line: at + 1, isInSpec: false },
+      databases: [...databases],
+      users: [...users],
+    }));
+    const after = withGeneralRules(
+      network === '' ? withConfinement(before, 'shop', rules) : withNetworks(before, 'shop', [network], []),
+    );
+    requireSameAccess(
+      { name: 'shop', newRoles: isNew ? ROLES : [], hasNetworks: network !== '', before, after },
+      {
+        rules,
+        rulesFile: 'pg_hba.conf',
+        roles: [],
+        databases: [],
+        names: { members: [['staff', staff]], matching: [['/^shop', ROLES]] },
+      },
+    );
+    return after;
+  }
+
+  const refusal = (rule: string) => (error: unknown) =>
+    hasCode(error, 'refused') && String(error).includes(rule);
+
+  it('lets no role past a refusal that follows a permit for all', () => {
+    for (const ban of ['host all shop_app all reject', 'host all +staff all reject'])
+      for (const network of ['', '10.2.0.0/16'])
+        assert.throws(
+          () => add(['hostssl all all 10.1.0.0/16 scram-sha-256', ban], { network }),
+          refusal(ban),
+        );
+  });
+
+  it("keeps the administrator's exceptions when a service gets a network", () => {
+    const exceptions = ['host all shop_reader all reject', 'hostssl billing +shop_app all scram-sha-256'];
+    const rules = add(set(add([], { isNew: true }), ...exceptions), { network: '10.1.0.0/16' });
+    const logins = ['reader shop 10.1.0.1', 'app billing 10.2.0.1', 'app shop 10.1.0.1', 'app shop 10.2.0.1'];
+    assert.deepEqual(
+      logins.map((one) => admits(rules, `shop_${one}`)),
+      [false, true, true, false],
+    );
+  });
+
+  it('opens a network against a refusal of everybody, but not against one of an address', () => {
+    const [network, ban] = ['10.1.0.0/16', 'host all all 10.1.0.4/32 reject'];
+    for (const before of [['host all all all reject'], set(add([]), 'host all all all reject')])
+      assert.ok(admits(add(before, { network }), 'shop_app shop 10.1.0.1'));
+    assert.throws(() => add([], { network, ownFile: [ban, ...OWN_FILE] }), refusal('line 1 '));
+    assert.equal(admits(add([ban], { network }), 'shop_app shop 10.1.0.4'), false);
+  });
+
+  it("does not overrule what the primary's own file says about an existing role", () => {
+    for (const rule of [
+      'hostssl all +staff all md5',
+      'hostssl all /^shop all md5',
+      'hostssl all all all ldap',
+      'hostssl all all all cert',
+    ])
+      assert.throws(() => add([EARLIER], { ownFile: [rule] }), refusal('line 1 '), rule);
+    const ownFile = ['host all +staff all reject', ...OWN_FILE];
+    assert.throws(() => add([EARLIER], { ownFile }), refusal('line 1 '));
+    assert.doesNotThrow(() => add(set([EARLIER], 'host all +staff all reject'), { ownFile }));
+    assert.deepEqual(add([EARLIER], { ownFile: ['host all +others all reject', ...OWN_FILE] }), add([]));
+  });
+
+  it("follows an edit of the primary's own file in both directions", () => {
+    const narrow = add([], { ownFile: ['hostssl all all 10.0.0.0/8 md5'], isNew: true });
+    assert.deepEqual(add(add(narrow), { ownFile: ['hostssl all all 10.0.0.0/8 md5'] }), narrow);
+  });
+
+  it('refuses, or leaves each login of an existing role to its database as it was, and opens no other', async () => {
+    const randomRule = (draw: Draw): string =>
+      [
+        draw.one('host', 'hostssl', 'hostnossl'),
+        draw.one('all', 'all', 'shop', 'postgres'),
+        draw.one('all', 'all', 'ann', 'shop_app', '+shop_reader', '+staff', '+others'),
+        draw.one('all', '10.0.0.0/8', '10.0.0.0/24', '10.0.0.4/32', '::/0'),
+        draw.one('reject', 'md5', 'scram-sha-256', 'ldap'),
+      ].join(' ');
+    const facts = { isMember: (role: string, group: string) => group === 'staff' && staff.includes(role) };
+    const outcomes = new Set<string>();
+    await forAll(300, (draw) => {
+      const ownFile = [...draw.many(2, () => randomRule(draw)), ...draw.one([], OWN_FILE)];
+      const before = [EARLIER, ...draw.many(4, () => randomRule(draw))];
+      let after: readonly string[];
+      try {
+        after = add(before, { ownFile });
+      } catch (error) {
+        assert.ok(hasCode(error, 'refused'));
+        outcomes.add('refused');
+        return;
+      }
+      outcomes.add('stored');
+      for (const user of ROLES)
+        for (const address of ['10.0.0.4', '10.0.0.5', '10.9.0.1', '11.0.0.1', '127.0.0.1', 'fd00::1'])
+          for (const usesTls of [true, false]) {
+            const outcome = (rules: readonly string[], database: string): string => {
+              const login = { user, database, address, usesTls };
+              const [rule] = deciders([...rules, ...ownFile].map(readRule), login, facts);
+              return rule !== undefined && acceptsPassword(rule) ? 'password' : (rule?.method ?? 'reject');
+            };
+            assert.equal(outcome(after, 'shop'), outcome(before, 'shop'));
+            assert.equal(outcome(after, 'postgres'), 'reject');
+          }
+    });
+    assert.equal(outcomes.size, 2);
+  });
+
+  it('writes no rules without a network while a host runs release 0.7.0', () => {
+    const [fresh, rules] = [proxyOf('pg01', { clientCopy: { mode: 'told' } }), add([])];
+    assert.throws(() => requireNewHosts([fresh, proxyOf('pg02')], [], rules), refusal('pg02'));
+    assert.doesNotThrow(() => requireNewHosts([fresh, proxyOf('pg02')], rules, rules));
+    assert.doesNotThrow(() => requireNewHosts([fresh], [], rules));
+  });
+});
+
+it('a host counts as upgraded only while its proxy shows it', () => {
+  const proxies = [proxyOf('pg01.example', { clientCopy: { mode: 'told' } }), proxyOf('old')];
+  const seen = ['pg01.example', 'old', 'down'].map((id) => ({
+    id,
+    host: id,
+    since: '',
+    member: id.split('.')[0],
+  }));
+  assert.deepEqual(possiblyOld(proxies, seen, [{ name: 'pg01' }, { name: 'pg02' }]), ['old', 'down', 'pg02']);
+});
+
+it('only a proxy that is told of changes, and whose PgBouncers check rules, confirms them', () => {
+  const confirms = (mode: string | undefined, value: string): boolean =>
+    confirmsRules({
+      clientCopy: mode && { mode },
+      pools: { template: [{ name: 'auth_type', value }] },
+    } as unknown as ProxyState);
+  assert.deepEqual(
+    [
+      confirms('told', 'hba'),
+      confirms('told', 'md5'),
+      ...['rounds', 'none', undefined].map((mode) => confirms(mode, 'hba')),
+    ],
+    [true, false, false, false, false],
+  );
+});
+
+it('an import goes on with a note if this host cannot check the rules for app', async () => {
+  const notes: string[] = [];
+  const context = {
+    signal: new AbortController().signal,
+    stderr: { write: (text: string) => notes.push(text) },
+  };
+  const opened = { coordination: { read: () => Promise.resolve({ imported: { stage: importStages[0] } }) } };
+  const status = await admitAppToImport(context as unknown as Context, opened as unknown as Opened, () =>
+    Promise.reject(new Error('EACCES')),
+  );
+  assert.deepEqual([status, notes.length], [0, 1]);
 });
 
 it('a spec holds 300 services with a network and eight hosts', () => {

@@ -48,7 +48,7 @@ async function act(context: CommandContext<'import'>, opened: Opened, action: Im
     throw new PgcmError('usage', '--sql is only for pgcm import check');
   const isReal = !config['dry-run'];
   // The command that has begun the copy may not have seen its end.
-  const admitted = action === 'switch' && isReal ? await admitAppToImport(context, opened, false) : 0;
+  const admitted = action === 'switch' && isReal ? await admitAppToImport(context, opened) : 0;
   if (admitted !== 0) return admitted;
   if (uri === undefined) return request(context, opened, wish);
   await requireOperator(config);
@@ -64,8 +64,7 @@ async function act(context: CommandContext<'import'>, opened: Opened, action: Im
   });
   // The operation may have been refused before the primary saw it.
   await forgetAccess(opened.etcd, signal);
-  const hasApp = access.hashes.some(([role]) => role === 'app');
-  if (action === 'copy' && isReal && status === 0) return admitAppToImport(context, opened, hasApp);
+  if (action === 'copy' && isReal && status === 0) return admitAppToImport(context, opened);
   if (printsScript) {
     const { operations = [] } = await opened.coordination.read(signal);
     for (const one of operations)

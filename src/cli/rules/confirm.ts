@@ -25,6 +25,11 @@ interface AwaitedChange {
 /** How to judge a proxy that is not told of changes, as one of release 0.7.0. */
 export type UntoldCheck = (proxy: ProxyState, hadRound: boolean) => boolean;
 
+/** Whether `hasCopied` proves that a proxy's PgBouncers check the rules. Another one copies only roles, or confirms nothing. */
+export const confirmsRules = ({ clientCopy, pools }: ProxyState): boolean =>
+  clientCopy?.mode === 'told' &&
+  pools?.template.some(({ name, value }) => name === 'auth_type' && value === 'hba') === true;
+
 export function hasCopied(
   proxy: ProxyState,
   { change, waited }: AwaitedChange,

@@ -31,7 +31,8 @@ const changes: Partial<Record<CommandName, Change>> = {
   listen: ({ words }) => words.length > 0 && words,
   remove: ({ config }) => [config.node],
   adopt: ({ config }) => [config.node],
-  restore: ({ flags }) => flags.has('database') && !flags.has('list-drops') && ['--database'],
+  restore: ({ flags, config }) =>
+    flags.has('database') && !flags.has('list-drops') && ['--database', config.database, '--to', config.to],
   rejoin: () => [],
   'repair-etcd': () => [],
 };

@@ -43,7 +43,8 @@ it('one database of ten takes at most a third of the space of restore --into', a
   let scratch = 0;
   const onProgress = (step: string): void => {
     if (!steps.has(step)) steps.set(step, seconds());
-    if (step === 'deleting the old data') scratch = megabytesIn(site.at(`data.pgcm-part-${process.pid}`));
+    if (step === 'removing the private server')
+      scratch = megabytesIn(site.at(`data.pgcm-part-${process.pid}`));
   };
   await getBack(site.wish(target, 'd0', { onProgress }), never);
   const copy = Number(site.sql('postgres', `SELECT pg_database_size('d0') >> 20`));

@@ -190,6 +190,9 @@ describe('tables and databases come back from an old server', () => {
     onLive(asScript(returned.swap));
     assert.equal(onLive(`SELECT count(*), nextval('events_id_seq') FROM recent`), '1000|1002');
     assert.equal(onLive('SELECT count(*) FROM public_replaced.events'), '11');
+    const reaches = `SELECT NOT rolsuper AND has_schema_privilege(relowner, relnamespace, 'USAGE')
+      FROM pg_class c JOIN pg_roles r ON r.oid = relowner WHERE c.oid = 'public_replaced.events'::regclass`;
+    assert.equal(onLive(reaches), 't');
     onLive('DROP SCHEMA public_replaced CASCADE');
     assert.equal(dump('--schema-only'), schema);
   });

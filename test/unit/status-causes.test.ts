@@ -3,6 +3,7 @@ import { describe, it } from 'node:test';
 import { placed, statusFindings } from '../../src/checks/findings/all.js';
 import type { Facts } from '../../src/checks/observe.js';
 import { causesOf, hostsOf } from '../../src/domain/checks/causes.js';
+import { ofVersions } from '../../src/domain/problems/findings/versions.js';
 import { finding } from '../support/made-up-findings.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import { proxyOf } from '../fakes/proxies.js';
@@ -93,4 +94,20 @@ describe('the host of a proxy', () => {
   it('differs from a host with the same first label', () => {
     assert.equal(causesOf([finding('member-down', 'db.east'), finding('no-answer', 'db.west')]).length, 2);
   });
+});
+
+it('does not take the bugs of two programs for one cause', () => {
+  const bugOf = (program: 'etcd' | 'pgbouncer', version: string, fixed: string) => (host: string) =>
+    ofVersions('version-has-rare-bug', host, { program, version, fixed, platform: 'debian' });
+  const found = [
+    ...['app1', 'pg01'].map(bugOf('pgbouncer', '1.24.1', '1.26.2')),
+    ...['pg02', 'pg01'].map(bugOf('etcd', '3.5.30', '3.5.37')),
+  ];
+  assert.deepEqual(
+    causesOf(found).map(({ all }) => all.map(({ subject }) => subject)),
+    [
+      ['app1', 'pg01'],
+      ['pg02', 'pg01'],
+    ],
+  );
 });

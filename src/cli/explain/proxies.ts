@@ -124,7 +124,7 @@ export const proxiesGroup = {
     'role-refused': {
       means:
         'Clients have used a role at an endpoint that now refuses it. It is a problem if PostgreSQL would admit the role, and for an hour after its last client.',
-      risk: 'Its new logins fail, as if the password were wrong.',
+      risk: 'Its new logins fail with `no authentication method is found`.',
       cure: 'Follow the advice in the finding, which depends on the cause.',
       see: ['troubleshooting.md#a-role-is-refused'],
     },

@@ -56,7 +56,7 @@ export function detailsOf({ database, tables, omissions, swap }: Returned): stri
   const how =
     tables.length === 0
       ? 'The name is taken, so only superusers can use the copy. To swap the two, which disconnects the clients of that database, run in "pgcm psql":'
-      : `A name is taken, so the copy is in another schema, without its foreign keys. To swap the two, run in "pgcm psql ${shellWord(database)}":`;
+      : `A name is taken, so the copy is in another schema. A swap sets the present table aside, with all that was written since, until you drop it. To swap the two, run in "pgcm psql ${shellWord(database)}":`;
   return (
     (notes.length === 0 ? '' : `\nNot as it was:\n${notes.join('')}`) +
     (swap.length === 0 ? '' : `\n${how}\n${script(swap)}`)

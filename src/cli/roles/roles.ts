@@ -12,6 +12,7 @@ import { System } from '../../setup/system.js';
 import type { Command } from '../context.js';
 import { columns } from '../text/format.js';
 import { requireRoot } from '../setup/setup.js';
+import { tellProxies } from '../rules/confirm.js';
 import { connected } from '../connected.js';
 
 export const run: Command<'roles'> = async ({ config, words = [], signal, stdout }) => {
@@ -56,11 +57,15 @@ export const run: Command<'roles'> = async ({ config, words = [], signal, stdout
     await setServed(access, login, serves, signal);
     const changed = { ...login, serves };
     stdout.write(describe(changed, facts));
-    if (login.hash === undefined || (await untilApplied(system, [changed], signal))) return 0;
-    throw new PgcmError(
-      'timed-out',
-      `the list is stored, but PostgreSQL on ${hostname()} does not show it yet. The primary applies it when it can. See: pgcm status`,
-    );
+    if (login.hash === undefined) return 0;
+    if (!(await untilApplied(system, [changed], signal)))
+      throw new PgcmError(
+        'timed-out',
+        `the list is stored, but PostgreSQL on ${hostname()} does not show it yet. The primary applies it when it can. See: pgcm status`,
+      );
+    for (const late of await tellProxies({ etcd, context: { config, log: silentLog, signal } }))
+      stdout.write(`PgBouncer may still have earlier roles on ${oneLine(late)}.\n`);
+    return 0;
   });
 };
 

@@ -22,6 +22,10 @@ interface AwaitedChange {
   readonly waited: Milliseconds;
 }
 
+interface TellingContext extends Pick<Context, 'log' | 'signal'> {
+  readonly config: Parameters<typeof proxyRegistry>[1];
+}
+
 /** How to judge a proxy that is not told of changes, as one of release 0.7.0. */
 export type UntoldCheck = (proxy: ProxyState, hadRound: boolean) => boolean;
 
@@ -45,7 +49,7 @@ export function hasCopied(
  * @returns each running proxy that has not, with the reason
  */
 export async function tellProxies(
-  { etcd, context: { config, log, signal } }: Pick<Opened, 'etcd'> & { readonly context: Context },
+  { etcd, context: { config, log, signal } }: Pick<Opened, 'etcd'> & { readonly context: TellingContext },
   untold: UntoldCheck = (_proxy, hadRound) => hadRound,
 ): Promise<readonly string[]> {
   const [registry, began] = [proxyRegistry(etcd, config, log), monotonic()];

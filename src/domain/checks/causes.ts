@@ -62,11 +62,14 @@ function withStandbysFirst<F extends Finding>(causes: readonly Cause<F>[]): read
   return [...causes.slice(0, end).filter((one) => !sums.includes(one)), ...sums, ...causes.slice(end)];
 }
 
-/** The code of a problem, and those of the problems in its values. A sentence of 0.6.0 is like no other. */
+/** The code of a problem, its program, and the codes of the problems in its values. A sentence of 0.6.0 is like no other. */
 function codesOf(value: unknown): string {
   const { code, text, values } = (value ?? {}) as Partial<Finding>;
   if (code === undefined || values === undefined) return typeof value === 'boolean' ? String(value) : '';
-  return code === UNCODED ? `${text}` : `${code}(${Object.values(values).map(codesOf).join()})`;
+  const parts = Object.entries(values).map(([name, one]) =>
+    name === 'program' ? String(one) : codesOf(one),
+  );
+  return code === UNCODED ? `${text}` : `${code}(${parts.join()})`;
 }
 
 function alike<F extends Finding>(findings: readonly F[]): readonly AlikeFindings<F>[] {

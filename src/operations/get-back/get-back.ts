@@ -61,7 +61,7 @@ export function getBack(wish: PartWish, signal: AbortSignal): Promise<GottenBack
         : getTablesBack(job, wish.tables));
       return { ...returned, backup, warnings };
     });
-    wish.onProgress('deleting the old data');
+    wish.onProgress('removing the private server');
     return done;
   });
 }

@@ -139,9 +139,17 @@ async function makeWay(
     const taken = await cluster.list(`SELECT relname FROM pg_class WHERE relname ~ '_replaced'`);
     renamed.set(fullName(one), await quoted(cluster, unusedName(plain, 'replaced', new Set(taken))));
   }
+  // The replaced tables have what was written since, so their owners must still reach them.
+  const grants = await cluster.list(
+    `SELECT DISTINCT format('GRANT USAGE ON SCHEMA %s TO %s', place, relowner::regrole)
+     FROM unnest($1::text[], $2::text[]) AS moved (name, place) JOIN pg_class ON oid = to_regclass(name) ORDER BY 1`,
+    moved.map(fullName),
+    moved.map(({ schema }) => replaced(schema)),
+  );
   return {
     statements: [
       ...schemas.map((schema) => `CREATE SCHEMA ${replaced(schema)}`),
+      ...grants,
       ...moved.map((one) => moving(one, replaced(one.schema))),
       ...[...renamed].map(([name, local]) => `ALTER TABLE ${name} RENAME TO ${local}`),
     ],

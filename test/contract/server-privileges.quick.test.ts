@@ -9,6 +9,9 @@ import { rewind } from '../../src/adapters/postgres/data/rewind.js';
 import { readLoginRules } from '../../src/adapters/postgres/rehearsal/login-rules.js';
 import { LocalTrials } from '../../src/adapters/postgres/rehearsal/local.js';
 import { keepSettings } from '../../src/adapters/postgres/settings/keep-settings.js';
+import { glanceAtLogins, loginMarks } from '../../src/adapters/postgres/roles/login-marks.js';
+import { whyRefused } from '../../src/adapters/postgres/roles/refusals.js';
+import { askingIn, askNames, glanceAtRules } from '../../src/adapters/postgres/roles/site-rules.js';
 import { grantMissing } from '../../src/adapters/postgres/settings/privileges.js';
 import { keepSlots } from '../../src/adapters/postgres/slots/slots.js';
 import { readPrimaryWal } from '../../src/adapters/postgres/wal/primary-wal.js';
@@ -95,6 +98,19 @@ describe("the privileges of pgcm's roles on a hardened server", () => {
       assert.deepEqual(await askClients(proxy), [{ name: 'a', secret: 'b' }]);
       const [rule] = await readLoginRules(proxy, [{ user: 'pgcm', database: 'template1' }]);
       assert.ok(rule?.whyClosed);
+      assert.ok((await glanceAtLogins(proxy)).rollbacks.has('postgres'));
+      assert.ok((await loginMarks(proxy)).roles.has('pgcm'));
+      assert.ok((await glanceAtRules(askingIn(proxy), true)).catalogs);
+      const ofGroup = {
+        type: 'host',
+        databases: ['all'],
+        users: ['+pgcm'],
+        address: 'all',
+        netmask: '',
+        method: 'md5',
+      };
+      assert.deepEqual((await askNames(askingIn(proxy), [ofGroup]))?.members.get('pgcm'), new Set(['pgcm']));
+      assert.equal((await whyRefused(proxy, ['postgres'])).roles[0]?.cause, 'superuser');
       await assert.rejects(proxy.query('TABLE pg_stat_activity'), /permission denied/);
     }, login);
   });

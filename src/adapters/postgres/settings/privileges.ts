@@ -33,11 +33,15 @@ const STANDBY: CatalogNeeds = {
 };
 
 const PROXY: CatalogNeeds = {
-  tables: ['pg_database', 'pg_roles'],
+  // shobj_description reads the last two.
+  tables: [
+    ...['pg_database', 'pg_roles', 'pg_auth_members', 'pg_db_role_setting', 'pg_settings'],
+    ...['pg_class', 'pg_shdescription'],
+  ],
   functions: [
     ...COMMON_FUNCTIONS,
-    'pg_backend_pid',
-    'pg_current_xact_id',
+    ...['pg_backend_pid', 'pg_current_xact_id', 'pg_conf_load_time', 'pg_get_userbyid'],
+    ...['pg_show_all_settings', 'pg_stat_get_db_xact_rollback'],
     'has_database_privilege(oid, oid, text)',
   ],
 };

@@ -96,8 +96,10 @@ describe("the README's installation on Debian hosts", () => {
     await switchOver(hosts, 'pg01');
     const time = await sql(hosts, 'app1', 'select now()');
     await sql(hosts, 'app1', 'drop table orders');
-    const input = commandsOf('docs/backups.md', 'Get a dropped table back')
+    const input = commandsOf('docs/get-back.md', 'Get a table or a database back')
+      .slice(0, 2)
       .join('\n')
+      .replace('--database shop', '--database app')
       .replace(/2030\S+/, `'${time}'`);
     await hosts.check(await primaryOf(hosts), 'sh -ec "$(cat)"', { ...patient, input });
     assert.equal(await sql(hosts, 'app1', 'select count(*) from orders'), '100');

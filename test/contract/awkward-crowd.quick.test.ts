@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { appendFileSync } from 'node:fs';
+import { connect } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -86,6 +87,7 @@ describe(`awkward clients (seed ${seed}), in pauses that move them to another se
     const manager = new PauseManager({ bouncers: [bouncer], timeout, log, scope: () => scope });
     const lifetime = new AbortController();
     const managing = manager.run(lifetime.signal);
+    using stack = new DisposableStack();
     const failures: Failure[] = [];
     let longest = 0;
     let refusal = '';
@@ -104,6 +106,12 @@ describe(`awkward clients (seed ${seed}), in pauses that move them to another se
       assert.match(pooler.log(), /too many connections for role/);
 
       const random = new Random(seed);
+      // A client that has sent nothing yet belongs to no pool.
+      if (renews)
+        stack.adopt(
+          connect(port, host).on('error', () => undefined),
+          (socket) => socket.destroy(),
+        );
       for (let done = 0; renews && done < rounds;) {
         // A new proxy renews the pools before it knows the roles' limits.
         if (done >= rounds / 2) await noteLoginRules(bouncer, serverOf(0));

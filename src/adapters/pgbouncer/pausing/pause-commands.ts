@@ -204,14 +204,11 @@ export class PauseCommands {
     return resuming;
   }
 
-  /**
-   * Runs `empty`, which closes connections, with the protection of a RESUME.
-   * @param pools all that have a connection now
-   */
+  /** Runs `empty`, which closes the connections of these pools, with the protection of a RESUME. */
   emptying(pools: readonly ConsoleRow[], empty: () => Promise<void>, signal: AbortSignal): Promise<void> {
     const emptying = this.#resuming.then(() => {
-      if (this.#gate === undefined || this.isPaused) return empty();
-      this.#bouncer.waker.noteEmptied(pools.map(poolOf));
+      if (this.#gate === undefined || this.isPaused || pools.length === 0) return empty();
+      this.#bouncer.waker.insistOn(pools.map(poolOf));
       return this.#gate.around(
         pools.map(({ database }) => String(database)),
         empty,

@@ -31,6 +31,7 @@ export class PoolWaker {
   /** A rule has PostgreSQL's name of the database, and a pool has PgBouncer's. */
   #realNames: ReadonlyMap<unknown, unknown> = new Map();
   #endsAt: Milliseconds | undefined;
+  #mustWake = false;
 
   constructor(console: ConsoleClient, overrides: Overrides, adminDatabase: string) {
     this.#console = console;
@@ -61,13 +62,21 @@ export class PoolWaker {
     for (const pool of pools) this.#emptied.set(pool, monotonic() + countsFor);
   }
 
+  /** The next `choose` returns these pools, whatever else is there. A refusal may have spoilt them already. */
+  insistOn(pools: Iterable<string>): void {
+    this.noteEmptied(pools);
+    this.#mustWake = true;
+  }
+
   /**
    * Call this once, at the end of a pause, after `noteDatabases`.
    * @returns the idle pools that the pause has emptied, or none if `begin` could harm another pool
    */
   choose(clients: readonly ConsoleRow[], databases: readonly ConsoleRow[]): readonly string[] {
     const emptied = new Set([...this.#emptied].filter(([, end]) => end > monotonic()).map(([pool]) => pool));
+    const mustWake = this.#mustWake;
     this.#emptied.clear();
+    this.#mustWake = false;
     const used = new Set(clients.filter((client) => !this.isClosed(client)).map(poolOf));
     const waiting = new Set(clients.filter(({ state }) => state === 'waiting').map(poolOf));
     // An entry with `user=` logs in even without clients.
@@ -81,7 +90,7 @@ export class PoolWaker {
     );
     if (reached.size > MOST_POOLS_TO_WAKE) return [];
     // A pool that was empty anyway must not take a connection that another one needs, or be spoilt by a refusal.
-    for (const [name, pool] of reached) {
+    for (const [name, pool] of mustWake ? [] : reached) {
       const isHarmless = this.isClosed(pool) || this.#ruleOf(pool)?.isLimited === false;
       if (!emptied.has(name) && !waiting.has(name) && !isHarmless) return [];
     }

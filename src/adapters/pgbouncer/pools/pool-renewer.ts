@@ -113,12 +113,8 @@ export class PgBouncerRenewer implements PoolRenewer {
           left.delete(name);
         }
       };
-      const served = await this.#servedPools(signal);
-      // PgBouncer remembers a login that a CONNECTION LIMIT has refused. Once such a pool is empty, it refuses statements.
-      const limited = served.filter(
-        (pool) => names.includes(pool.database) && pool.isPooled && this.#bouncer.waker.mayBeLimited(pool),
-      );
-      await (limited.length === 0 ? reconnect() : this.#pausing.emptying(served, reconnect, signal));
+      const limited = await this.#limitedPools(names, signal);
+      await this.#pausing.emptying(limited, reconnect, signal);
       await this.#untilRefilled(limited, signal);
     } finally {
       await overrides.withdraw('renewal', never);
@@ -126,10 +122,12 @@ export class PgBouncerRenewer implements PoolRenewer {
     return names.filter((name) => !left.has(name));
   }
 
-  async #servedPools(signal: AbortSignal): Promise<readonly Omit<KnownPool, 'name'>[]> {
+  /** PgBouncer remembers a login that a CONNECTION LIMIT has refused. Once such a pool is empty, it refuses statements. */
+  async #limitedPools(names: readonly string[], signal: AbortSignal): Promise<readonly ConsoleRow[]> {
     return (await this.#bouncer.pools(signal))
-      .filter(({ servers }) => servers > 0)
-      .map(({ database, user, poolMode }) => ({ database, user, isPooled: poolMode !== 'session' }));
+      .filter(({ database, poolMode }) => names.includes(database) && poolMode !== 'session')
+      .map(({ database, user }) => ({ database, user }))
+      .filter((pool) => this.#bouncer.waker.mayBeLimited(pool));
   }
 
   /** Beside its outdated connections, a new one could meet the limit. PgBouncer would then disconnect all who wait. */

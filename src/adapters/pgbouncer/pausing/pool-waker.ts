@@ -94,7 +94,8 @@ export class PoolWaker {
       const isHarmless = this.isClosed(pool) || this.#ruleOf(pool)?.isLimited === false;
       if (!emptied.has(name) && !waiting.has(name) && !isHarmless) return [];
     }
-    return [...emptied].filter((pool) => used.has(pool) && !waiting.has(pool));
+    // Without a pause, the clients that wait now may be served before their pool is emptied.
+    return [...emptied].filter((pool) => used.has(pool) && (mustWake || !waiting.has(pool)));
   }
 
   begin(signal: AbortSignal): Promise<void> {

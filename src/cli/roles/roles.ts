@@ -64,7 +64,7 @@ export const run: Command<'roles'> = async ({ config, words = [], signal, stdout
         `the list is stored, but PostgreSQL on ${hostname()} does not show it yet. The primary applies it when it can. See: pgcm status`,
       );
     for (const late of await tellProxies({ etcd, context: { config, log: silentLog, signal } }))
-      stdout.write(`PgBouncer may still have earlier roles on ${oneLine(late)}.\n`);
+      stdout.write(`PgBouncer may still have earlier roles on ${oneLine(late)}. See: pgcm status\n`);
     return 0;
   });
 };
